@@ -258,7 +258,7 @@ groups:
           summary: "{{ $labels.instance }} does not upload, because of a copy of the cluster or the bucket: muster cluster status"
           runbook_url: http://{{ range query "topk(1, up{job=~'muster.*'})" }}{{ .Labels.instance }}{{ end }}/docs/runbooks.md#musterbucketreadonly
       - alert: MusterBlockNotWritten
-        expr: increase(muster_tsdb_cut_failures_total[1h]) > 0
+        expr: increase(muster_tsdb_cut_failures_total[20m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} could not write a block and refuses late samples until it succeeds: check its log and disk"
@@ -277,7 +277,7 @@ groups:
           summary: "{{ $labels.instance }}: {{ $value }} blocks kept for removed nodes are unreadable: check the node's log"
           runbook_url: http://{{ range query "topk(1, up{job=~'muster.*'})" }}{{ .Labels.instance }}{{ end }}/docs/runbooks.md#musteradoptedblockunreadable
       - alert: MusterBackupFails
-        expr: increase(muster_snapshot_failures_total[1d]) > 0
+        expr: increase(muster_snapshot_failures_total[20m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} could not back up the control state to {{ $labels.place }}: muster snapshot save FILE"

@@ -262,3 +262,15 @@ tests:
           - {labels: '{job="muster-split", alertname="MusterNoLeader", severity="critical"}', value: 1}
           - {labels: '{job="muster-dead", alertname="MusterNoLeader", severity="critical"}', value: 1}
           - {labels: '{job="muster-dead", alertname="MusterNodeDown", severity="warning"}', value: 1}
+
+  - name: alerts about retried work last between the retries, and end after a success
+    interval: 1m
+    input_series:
+      - {series: 'muster_snapshot_failures_total{job="muster", instance="n1", place="bucket"}', values: 0 1x10 2x10 3x60}
+      - {series: 'muster_tsdb_cut_failures_total{job="muster", instance="n1"}', values: 0+1x23 23x60}
+    promql_expr_test:
+      - expr: sum(count_over_time(ALERTS{alertstate="firing"}[30m]))
+        eval_time: 33m
+        exp_samples: [{value: 12}] # two alerts in all six evaluations
+      - expr: ALERTS
+        eval_time: 50m

@@ -56,11 +56,12 @@ func TestAlertsFireAndEndAsInPrometheus(t *testing.T) {
 				history = append(history, fmt.Sprintf("%s %s %d-%d", a, a.Severity, a.From.Sub(began)/minute, a.Until.Sub(began)/minute))
 			}
 			require.Equal(t, []string{
-				`MusterBlockNotWritten{instance="n1"} warning 1-60`,
+				`MusterBlockNotWritten{instance="n1"} warning 1-20`,
 				`MusterMemoryNearBudget{instance="n1"} warning 10-20`,
+				`MusterNoLeader{} critical 22-30`,
 				`MusterNodeDown{instance="n1"} warning 25-30`,
 			}, history)
-			require.Equal(t, 6, changes)
+			require.Equal(t, 8, changes)
 			require.Empty(t, m.Firing())
 			require.Empty(t, m.store.series["unused"])
 			require.Empty(t, m.store.series["muster_tsdb_cut_failures_total"])
