@@ -94,10 +94,13 @@ test-thanos: build ## run the tests with a real Thanos, which must be on the PAT
 	@scripts/programs.sh $(BUILD) prometheus promtool
 	TEST_LONG=1 scripts/marked.sh Thanos $(INTEGRATION)
 
+LIFE_faults = -test.run '^TestLife$$' -days $(or $(DAYS),7)
+LIFE_calm = -test.run '^TestCalm$$' -hours $(or $(HOURS),3)
+
 .PHONY: life
-life: ## simulate days of faults on a virtual clock; SEEDS=2 SEED=1 DAYS=7 JOBS=2; LIFE="-production -nodes 3 -actions kill,partition -logs"
+life: ## simulate days of faults on a virtual clock; SEEDS=2 SEED=1 DAYS=7 JOBS=2; MODE=calm HOURS=3 simulates events that must page nobody; LIFE="-production -nodes 3 -actions kill,partition -logs"
 	$(GO) test -vet=off -c -o $(BUILD)/life ./scripts/life
-	seq $(or $(SEED),1) $$(($(or $(SEED),1) + $(or $(SEEDS),2) - 1)) | GOMAXPROCS=1 GODEBUG=madvdontneed=0 xargs -P $(or $(JOBS),2) -I{} $(BUILD)/life -test.run '^TestLife$$' -test.v -seed {} -days $(or $(DAYS),7) $(LIFE)
+	seq $(or $(SEED),1) $$(($(or $(SEED),1) + $(or $(SEEDS),2) - 1)) | GOMAXPROCS=1 GODEBUG=madvdontneed=0 xargs -P $(or $(JOBS),2) -I{} $(BUILD)/life -test.v -seed {} $(or $(LIFE_$(or $(MODE),faults)),$(error MODE must be faults or calm)) $(LIFE)
 
 .PHONY: long-race
 long-race: ## run the short simulations and the PromQL corpus with the race detector

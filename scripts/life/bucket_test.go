@@ -109,7 +109,7 @@ func (c *cluster) ageGarbage(by time.Duration) error {
 }
 
 func (c *cluster) wrapBucket(b objstore.Bucket) objstore.Bucket {
-	return simulatedTimes{c.bucketFaults.Wrap(b), &c.bucketFaults}
+	return simulatedTimes{proxiedBucket{c.bucketFaults.Wrap(b), &c.blips}, &c.bucketFaults}
 }
 
 // simulatedTimes converts the modification times of blocks' files to the simulation's clock while the bucket is full.

@@ -44,6 +44,7 @@ func (t *tenant) isLive() bool { return slices.Contains(t.cluster.liveTenants(),
 // recover waits until the cluster has recovered from all faults, and then runs all
 // correctness checks except the check of the bucket's contents.
 func (c *cluster) recover() {
+	c.markRepaired()
 	c.await("the cluster is healthy", recoveryTimeout, c.checkHealthy)
 	c.await("the senders have no backlog", time.Hour, c.checkBacklogs)
 	c.await("all nodes return complete results", time.Hour, func() error {
@@ -67,6 +68,7 @@ func (c *cluster) recover() {
 		t.change(func() { t.copies = c.factors[t.ring] })
 	}
 	c.endOutages()
+	c.awaitAlerts()
 	c.note("recovered")
 }
 

@@ -83,6 +83,8 @@ type cluster struct {
 	exploding    atomic.Pointer[tenant] // the tenant that fills the memory, or nil
 	disks        disks
 	bucketFaults apitest.BucketFaults
+	blips        blips
+	alerts       *alertWatch   // nil without a monitor
 	gateway      *storeGateway // nil without settings.thanos
 	// droppable is the latest time before which a full disk may have caused a drop, in Unix
 	// milliseconds.

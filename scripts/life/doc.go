@@ -133,6 +133,29 @@
 // The 15 minutes for which a node resends alerts without evaluations are not stretched, so only
 // TestRulesSurviveFailuresWithProductionTiming covers the resending.
 //
+// # Alerts
+//
+// TestLife and TestCalm evaluate the shipped alert rules, unchanged, on the members' metrics. An action ends with its
+// repair, including the commands that a runbook names. No alert may fire later than 30 minutes after that, until the
+// next action. Stretched timing turns one of these minutes into an hour. Each recovery waits until no alert fires or is
+// pending. The exceptions are in alerts_test.go: the longer times that runbooks name, and two causes that TestLife
+// never repairs, namely certificates for three days and the ring with two replicas.
+//
+// # Calm mode
+//
+// TestCalm uses production's timing and one ring with three replicas. Each run has all of these actions:
+//
+//   - restart: all nodes restart in turn, with or without a drain.
+//   - pause: all packets of the leader, and then of any node, are held for up to 90 seconds. Its timers keep running.
+//   - replace: one node joins and one is removed.
+//   - maintenance: a drained node is down for up to 47 minutes, and a node without a drain for up to 17.
+//   - blip: for under a minute each, the bucket returns 503, 404 or a maintenance page, or hangs, while queries read it.
+//
+// Meanwhile four senders of three tenants lag by up to 3.5 minutes and restart. Two of them keep office hours, with
+// nights of 17 to 57 minutes. No critical alert may fire, nor MusterTenantStopped or MusterRuleGroupsLate. Each sender
+// has a recording rule, whose results must be readable two minutes after they are due and their input has arrived.
+// Nothing excuses a delay. A fourth tenant has the ledger and the rules of TestLife.
+//
 // # Variants
 //
 // With LIFE=-production, three days take 19 CPU-minutes, and the heap check excludes ended epochs,
@@ -141,6 +164,7 @@
 // In make mutations, TestSabotageIsCaught breaks quorum counting, repair, uploads, the warning about
 // dropped blocks, early compaction, the check of the gateway's blocks, the claim on the bucket, the search for missing
 // blocks, the takeover of rule groups and the status of links in turn, and expects the matching check to fail.
-// TestTheModelNeedsEachRule does the same for the rules that the model in cluster/health checks, and
+// TestSabotagedAlertingIsCaught does the same for the checks of alerts and of the calm mode,
+// TestTheModelNeedsEachRule for the rules that the model in cluster/health checks, and
 // TestEachSafeguardHasATest for the safeguards of sweeps and of the read index.
 package life

@@ -189,6 +189,7 @@ const (
 	faultDown fault = 1 << iota
 	faultCutOff
 	faultDrained
+	faultPaused
 	faultFull // the disk or the memory
 )
 

@@ -25,7 +25,7 @@ var logFlag = flag.Bool("logs", false, "print the timeline and the logs of all n
 const (
 	// timelineLength is the number of recent simulation events that are printed when the test
 	// fails.
-	timelineLength = 25
+	timelineLength = 50
 	// maxLinesPerHour limits the log output of each node, even during faults.
 	maxLinesPerHour = 2000
 	// maxStall is how long the virtual clock may stand still, in real time.
@@ -76,6 +76,14 @@ func age(t time.Time) string {
 
 // note adds an event to the timeline that is printed if the test fails.
 func (j *journal) note(format string, args ...any) {
+	j.observe(format, args...)
+	j.lock.Lock()
+	defer j.lock.Unlock()
+	j.notes++
+}
+
+// observe is like note for other goroutines than the test's. It does not count the event.
+func (j *journal) observe(format string, args ...any) {
 	line := age(time.Now()) + "  " + fmt.Sprintf(format, args...)
 	if *logFlag {
 		fmt.Println("==", line)
@@ -83,7 +91,6 @@ func (j *journal) note(format string, args ...any) {
 	j.lock.Lock()
 	defer j.lock.Unlock()
 	j.timeline = append(j.timeline[max(len(j.timeline)-timelineLength, 0):], line)
-	j.notes++
 }
 
 // fail marks the test as failed and prints the recent events. Only the first failure is reported.

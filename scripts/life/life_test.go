@@ -78,19 +78,24 @@ func settingsOfSeed() (s settings, size int) {
 	return s, cmp.Or(*nodesFlag, size)
 }
 
+// selectActions returns the actions that the flag -actions names, or all.
+func selectActions(t *testing.T, all []string) []string {
+	if *actionsFlag == "" {
+		return all
+	}
+	names := slices.DeleteFunc(strings.Split(*actionsFlag, ","), func(name string) bool { return name == "none" })
+	require.Subset(t, all, names, "-actions")
+	return names
+}
+
 // TestLife runs a cluster through random faults and operator actions. By default, the run is short.
 func TestLife(t *testing.T) {
 	s, size := settingsOfSeed()
-	names := slices.Sorted(maps.Keys(actions))
-	if *actionsFlag != "" {
-		names = slices.DeleteFunc(strings.Split(*actionsFlag, ","), func(name string) bool { return name == "none" })
-	}
-	for _, name := range names {
-		require.Contains(t, slices.Collect(maps.Keys(actions)), name, "-actions")
-	}
+	names := selectActions(t, slices.Sorted(maps.Keys(actions)))
 	names = slices.DeleteFunc(names, func(name string) bool { return name == "gateway" && !s.thanos })
 	t.Logf("seed %d: %d nodes, %d days, history: %s, Thanos: %v", *seedFlag, size, *daysFlag, s.history, s.thanos)
 	simulate(t, s, size, func(c *cluster) {
+		c.startMonitor(nil)
 		c.startTenants()
 		stopQueries := c.queryContinuously(rand.New(rand.NewPCG(*seedFlag, 1)))
 		defer stopQueries()
@@ -114,6 +119,7 @@ func TestLife(t *testing.T) {
 			c.recover()
 			c.sleep(time.Until(testkit.Epoch.Add(day)))
 			first, x.longest = c.measure(), time.Hour
+			c.checkAlerts()
 			if slices.Contains(names, "gateway") { // By now, all retentions have passed.
 				x.failGateway()
 			}
@@ -138,6 +144,7 @@ func TestLife(t *testing.T) {
 			c.checkGrowth(first, last)
 			c.checkMerges()
 		}
+		c.stopMonitor()
 		c.checkRuleCoverage()
 		queries := stopQueries()
 		if queries.checked < queries.all/2 {
@@ -154,6 +161,7 @@ func TestLife(t *testing.T) {
 // callback returns false. A third of the actions start before the cluster has recovered from the
 // previous action.
 func (x *chaos) play(names []string, more func(played int) bool) {
+	x.markRepaired()
 	var order []int
 	for played := 0; more(played); played++ {
 		if len(names) == 0 {
@@ -164,8 +172,10 @@ func (x *chaos) play(names []string, more func(played int) bool) {
 			order = x.random.Perm(len(names))
 		}
 		x.sleep(x.upTo(x.pause))
+		x.checkAlerts()
 		x.note("action %s", names[order[0]])
 		actions[names[order[0]]](x)
+		x.markRepaired()
 		order = order[1:]
 		if !x.oneIn(3) {
 			x.recover()

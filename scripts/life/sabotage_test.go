@@ -80,6 +80,31 @@ func TestSabotageIsCaught(t *testing.T) {
 	}
 }
 
+// TestSabotagedAlertingIsCaught is like TestSabotageIsCaught for the checks of alerts and of recording rules' delays.
+func TestSabotagedAlertingIsCaught(t *testing.T) {
+	const shipped = "docs/monitoring/rules.yml"
+	for name, bug := range map[string]struct{ file, correct, broken, test, actions, failure string }{
+		"an alert outlasts its fault": {
+			shipped, `expr: up{job=~"muster.*"} == 0`, `expr: min_over_time(up[3h]) == 0`,
+			"TestLife", "stop,stop,stop", "FAILED: MusterNodeDown.* still fired",
+		},
+		"a tolerated fault pages": {
+			shipped, "(muster_cluster_critical_problems or ", "(muster_cluster_problems or ",
+			"TestCalm", "maintenance", "FAILED: .* the critical alert MusterUnhealthy",
+		},
+		"a recording rule ignores its inputs": {
+			"cluster/ruler/watermarks.go", "return m.until.Time().Before(sampleTime.Add(-m.offset))", "return true",
+			"TestCalm", "none", "FAILED: the recording rule .* late",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			out, err := testWithBug(t, bug.file, bug.correct, bug.broken, "-run", "^"+bug.test+"$", ".", "-actions", bug.actions)
+			require.Error(t, err, "the bug was not noticed")
+			require.Regexp(t, bug.failure, string(out))
+		})
+	}
+}
+
 // TestTheModelNeedsEachRule is a mutation test for the rules that decide whether replicas have all
 // of a slot's samples. It disables one rule at a time, and expects the model-based test of those
 // rules to fail.

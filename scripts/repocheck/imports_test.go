@@ -27,7 +27,7 @@ var imports = map[string][]string{
 	"ring":    {},
 	"proto":   {},
 	"tsdb":    {},
-	"scripts": {"cmd", "api", "cluster", "ingest", "ring", "proto", "tsdb", "ship"},
+	"scripts": {"cmd", "api", "cluster", "ingest", "ring", "proto", "tsdb", "ship", "docs"},
 }
 
 // Of the packages in cluster, only these handle samples. The others make up the control plane.
