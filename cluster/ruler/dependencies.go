@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
+	"github.com/prometheus/prometheus/rules"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -98,6 +99,7 @@ type recording struct {
 	expr             string
 	group            Key
 	interval, offset time.Duration
+	labels           labels.Labels // from the rule and its group
 }
 
 func (w *worker) dependencies() *dependencies {
@@ -115,7 +117,7 @@ func (w *worker) dependencies() *dependencies {
 			if r.Alert != "" {
 				alerts = append(alerts, r.Expr)
 			} else {
-				d.recordings[r.Record] = append(d.recordings[r.Record], recording{r.Expr, g.Key, g.Interval(), g.QueryOffset()})
+				d.recordings[r.Record] = append(d.recordings[r.Record], recording{r.Expr, g.Key, g.Interval(), g.QueryOffset(), rules.FromMaps(g.Spec.Labels, r.Labels)})
 			}
 		}
 	}
@@ -126,9 +128,17 @@ func (w *worker) dependencies() *dependencies {
 	return d
 }
 
-// isResult reports whether the tenant's rule groups write a metric.
-func (d *dependencies) isResult(name string) bool {
-	return d.recordings[name] != nil || slices.Contains([]string{alertsMetric, forStateMetric, CheckpointMetric, PartialCheckpointMetric}, name)
+// isResult reports whether a series has the name and the fixed labels of a rule's or a group's results.
+func (d *dependencies) isResult(series labels.Labels) bool {
+	name := series.Get(model.MetricNameLabel)
+	for _, r := range d.recordings[name] {
+		agrees := true
+		r.labels.Range(func(l labels.Label) { agrees = agrees && series.Get(l.Name) == l.Value })
+		if agrees {
+			return true
+		}
+	}
+	return slices.Contains([]string{alertsMetric, forStateMetric, CheckpointMetric, PartialCheckpointMetric}, name)
 }
 
 // walk visits the selectors of an expression. If visit returns true, it continues in the recording rules that the
@@ -160,7 +170,7 @@ func (d *dependencies) inputsOf(expr string, own Key) (inputs []selector, delay 
 	recorded := map[string]bool{}
 	d.walk(expr, recorded, func(s selector) bool {
 		name := s.name()
-		if !s.negated && !d.isResult(name) {
+		if !s.negated && d.recordings[name] == nil && name != alertsMetric && name != forStateMetric {
 			inputs = append(inputs, s)
 		}
 		if !s.negated && d.recordings[name] != nil {

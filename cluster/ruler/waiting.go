@@ -187,7 +187,7 @@ func (w *worker) nextAhead(ctx context.Context) (oldest *pass) {
 		s := w.group.stepAt(w.group.after(last))
 		switch {
 		case s.at.After(w.last) || w.watermarks.lack(r, s.sampleTime):
-		case w.watermarks.byRule[r].otherGroups && hasLateSource(s.at):
+		case lacks(s.sampleTime, w.watermarks.byRule[r].recorded...) && hasLateSource(s.at):
 		case oldest == nil || s.at.Before(oldest.step.at):
 			oldest = &pass{step: s, scope: deferrableRules, ahead: []*rule{r}}
 		case s.at.Equal(oldest.step.at):

@@ -23,35 +23,47 @@ type watermarks struct {
 	since        time.Time // start of the incident
 	group        *group
 	dependencies *dependencies
-	bySelector   map[string]*watermark
 	byRule       map[*rule]ruleInputs
 	searchedAt   time.Time
 	searchTook   time.Duration
-}
-
-// ruleInputs describes the series that a recording rule reads, also through other rules.
-type ruleInputs struct {
-	marks []*watermark
-	// otherGroups is true if another group records some of the series.
-	otherGroups bool
-}
-
-// A watermark is the time up to which a selector's series are complete. Only the series that were current before the
-// incident count.
-type watermark struct {
-	matchers []*labels.Matcher
-	offset   time.Duration
-	until    model.Time
 	// resumedAt is the time of the first search that found a sample from after the start of the incident.
 	resumedAt time.Time
 }
 
-func (m *watermark) lacks(sampleTime time.Time) bool {
-	return m.until.Time().Before(sampleTime.Add(-m.offset))
+// ruleInputs holds the watermarks of the series that a recording rule reads, also through other rules.
+type ruleInputs struct {
+	sent []*watermark
+	// recorded covers the results of other groups, whose checkpoints do not show the rules that are ahead.
+	recorded []*watermark
+}
+
+// A watermark is the time up to which a selector's series are complete.
+type watermark struct {
+	matchers  []*labels.Matcher
+	offset    time.Duration
+	ofResults bool
+	until     model.Time
+	// doubtful holds the time at which a search first found the last sample of each doubtful series; see raise.
+	doubtful map[sampleID]time.Time
+}
+
+type sampleID struct {
+	series uint64
+	at     model.Time
+}
+
+func lacks(sampleTime time.Time, marks ...*watermark) bool {
+	return slices.ContainsFunc(marks, func(m *watermark) bool { return m.until.Time().Before(sampleTime.Add(-m.offset)) })
 }
 
 func newWatermarks(g *group, d *dependencies, since time.Time) watermarks {
-	all := watermarks{since: since, group: g, dependencies: d, bySelector: map[string]*watermark{}, byRule: map[*rule]ruleInputs{}}
+	all := watermarks{since: since, group: g, dependencies: d, byRule: map[*rule]ruleInputs{}}
+	known := map[string]*watermark{}
+	share := func(m *watermark) *watermark {
+		key := fmt.Sprint(m.matchers, m.offset, m.ofResults)
+		known[key] = cmp.Or(known[key], m)
+		return known[key]
+	}
 	for _, r := range g.rules {
 		if r.alerting != nil {
 			continue
@@ -59,19 +71,15 @@ func newWatermarks(g *group, d *dependencies, since time.Time) watermarks {
 		var inputs ruleInputs
 		recorded := map[string]bool{}
 		d.walk(r.spec.Expr, recorded, func(s selector) bool {
-			if d.isResult(s.name()) {
-				return true
+			if !d.isResult(labels.FromStrings(model.MetricNameLabel, s.name())) {
+				inputs.sent = append(inputs.sent, share(&watermark{matchers: s.matchers, offset: s.offset}))
 			}
-			key := fmt.Sprint(s.matchers, s.offset)
-			if all.bySelector[key] == nil {
-				all.bySelector[key] = &watermark{matchers: s.matchers, offset: s.offset}
-			}
-			inputs.marks = append(inputs.marks, all.bySelector[key])
 			return true
 		})
 		for name := range recorded {
 			if slices.ContainsFunc(d.recordings[name], func(source recording) bool { return source.group != g.Key }) {
-				inputs.otherGroups = true
+				metric := []*labels.Matcher{oneOf(model.MetricNameLabel, name)}
+				inputs.recorded = append(inputs.recorded, share(&watermark{matchers: metric, ofResults: true}))
 			}
 		}
 		all.byRule[r] = inputs
@@ -79,10 +87,10 @@ func newWatermarks(g *group, d *dependencies, since time.Time) watermarks {
 	return all
 }
 
-// lack reports whether the last search has not shown that all inputs of a recording rule have passed the given time.
+// lack reports whether the last search has not shown that the senders' series of a rule have passed the given time.
 func (all *watermarks) lack(r *rule, sampleTime time.Time) bool {
 	inputs, known := all.byRule[r]
-	return !known || slices.ContainsFunc(inputs.marks, func(m *watermark) bool { return m.lacks(sampleTime) })
+	return !known || lacks(sampleTime, inputs.sent...)
 }
 
 // inputsHavePassed reports whether the inputs of some recording rules have passed the given time, despite an incident.
@@ -94,8 +102,8 @@ func (w *worker) inputsHavePassed(ctx context.Context, rules []*rule, since, sam
 	latest := w.group.stepAt(w.last).sampleTime
 	needed := map[*watermark]bool{}
 	for _, r := range rules {
-		for _, m := range all.byRule[r].marks {
-			if m.lacks(sampleTime) || m.lacks(latest) { // some rules may be ahead of the others
+		for _, m := range slices.Concat(all.byRule[r].sent, all.byRule[r].recorded) {
+			if lacks(sampleTime, m) || lacks(latest, m) { // some rules may be ahead of the others
 				needed[m] = true
 			}
 		}
@@ -125,69 +133,81 @@ func (w *worker) searchWatermarks(ctx context.Context, needed map[*watermark]boo
 }
 
 // raise reads the series of a watermark. After an error the watermark stays, so its rules keep waiting.
+//
+// A series was current if, at the start of the incident, its next sample could still arrive in time for the rule. A
+// slightly older series, or a series that began later, is doubtful: it may have ended without a stale marker. It counts
+// until its sender has had time to retry, and for as long as its samples keep arriving.
 func (w *worker) raise(ctx context.Context, m *watermark) {
-	since := model.Time(w.watermarks.since.UnixMilli())
+	all := &w.watermarks
 	now := w.cfg.Now()
-	// A series was current if its next sample could still arrive in time for the rule. If that sample was a little older,
-	// the series has either ended, or belongs to a sender that is always late.
+	since := model.Time(all.since.UnixMilli())
 	currentFrom := since.Add(-max(w.group.QueryOffset()+m.offset, usualDelivery))
 	doubtfulFrom := min(currentFrom, since.Add(-maxDelivery))
-	current, doubtful := model.Latest, model.Latest
-	tenantNewest := w.arrivals().Newest
-	var newest model.Time
-	err := w.cfg.Reader.Select(ctx, w.key.Tenant, int64(since.Add(-2*lookback)), now.UnixMilli(), func(series storage.Series) error {
-		if w.watermarks.dependencies.isResult(series.Labels().Get(model.MetricNameLabel)) {
+	mayRetry := all.resumedAt.IsZero() || now.Sub(all.resumedAt) < arrivals.MaxBackoff
+	newest := w.arrivals().Newest
+	until := model.Latest
+	doubtful := map[sampleID]time.Time{}
+	err := w.cfg.Reader.Select(ctx, w.key.Tenant, int64(doubtfulFrom.Add(-2*lookback)), now.UnixMilli(), func(series storage.Series) error {
+		if all.dependencies.isResult(series.Labels()) != m.ofResults {
 			return nil
 		}
 		x, err := extentOf(series)
-		newest = max(newest, x.last)
+		if !m.ofResults {
+			newest = max(newest, x.last)
+		}
 		switch {
-		case x.ended || x.first > since:
-		case x.latestNext() >= currentFrom:
-			current = min(current, x.completeUntil())
-		case x.latestNext() >= doubtfulFrom:
-			doubtful = min(doubtful, x.completeUntil())
+		case x.ended:
+		case m.ofResults || (x.first <= since && x.next >= currentFrom):
+			until = min(until, x.completeUntil)
+		case x.next >= doubtfulFrom:
+			id := sampleID{series.Labels().Hash(), x.last}
+			doubtful[id] = cmp.Or(m.doubtful[id], now)
+			if mayRetry || now.Sub(doubtful[id]) < arrivals.MaxBackoff {
+				until = min(until, x.completeUntil)
+			}
 		}
 		return err
 	}, m.matchers...)
 	if err != nil {
 		return
 	}
-	if m.resumedAt.IsZero() && newest > since {
-		m.resumedAt = now
+	if all.resumedAt.IsZero() && newest > since {
+		all.resumedAt = now
 	}
-	if m.resumedAt.IsZero() || now.Sub(m.resumedAt) < arrivals.MaxBackoff { // a late sender has not had to retry yet
-		current = min(current, doubtful)
+	m.doubtful = doubtful
+	if until != model.Latest || (!mayRetry && !m.ofResults) { // a backlog may begin the selector's first series
+		m.until = min(until, newest)
 	}
-	m.until = min(current, max(newest, tenantNewest)) // the backlog may also begin new series
 }
 
 // An extent describes the timestamps of a series.
 type extent struct {
 	first, last model.Time
-	// shortest and longest are pauses between two samples, or 0 for a single sample.
-	shortest, longest time.Duration
-	ended             bool // by a stale marker
+	// next is the usual time of the next sample. Even with jitter, no sample is due before completeUntil.
+	next, completeUntil model.Time
+	ended               bool // by a stale marker
 }
 
 func extentOf(series storage.Series) (x extent, err error) {
+	var recent [5]time.Duration
+	count := 0
 	err = eachSample(series, func(s promql.Sample) {
 		at := model.Time(s.T)
 		if x.first == 0 {
 			x.first = at
 		} else {
-			pause := at.Sub(x.last)
-			x.shortest = min(cmp.Or(x.shortest, pause), pause)
-			x.longest = max(x.longest, pause)
+			recent[count%len(recent)] = at.Sub(x.last)
+			count++
 		}
 		x.last = at
 		x.ended = isStale(s)
 	})
+	x.next = x.last.Add(defaultInterval)
+	x.completeUntil = x.last
+	if pauses := recent[:min(count, len(recent))]; len(pauses) > 0 {
+		slices.Sort(pauses)
+		x.next = x.last.Add(pauses[len(pauses)/2])
+		x.completeUntil = x.last.Add(pauses[0] * 9 / 10)
+	}
 	return x, err
 }
-
-// completeUntil returns the time before which no further sample is due. It allows a tenth for jitter.
-func (x extent) completeUntil() model.Time { return x.last.Add(x.shortest * 9 / 10) }
-
-// latestNext returns the latest timestamp that the next sample usually has.
-func (x extent) latestNext() model.Time { return x.last.Add(cmp.Or(x.longest, defaultInterval)) }

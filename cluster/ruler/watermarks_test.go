@@ -62,14 +62,14 @@ func TestARecordingRuleGoesOnWhileItsSenderLags(t *testing.T) {
 		lag  time.Duration
 		want string
 	}{
-		"within the query offset":    {`count_over_time(up[1m])`, 18 * time.Second, "12"},
+		"within the query offset":    {`count_over_time(up[1m])`, 25 * time.Second, "12"},
 		"beyond the query offset":    {`count_over_time(up[1m])`, 70 * time.Second, "12"},
 		"within its own offset":      {`count_over_time(up[1m] offset 4m)`, 4 * time.Minute, "12"},
-		"with a rarely sent series":  {`count(rare)`, 18 * time.Second, "1"},
-		"with a series that ended":   {`max(churn)`, 18 * time.Second, "1"},
-		"with an absent series":      {`up unless nothing`, 18 * time.Second, "1"},
-		"through another group":      {`source`, 18 * time.Second, "1"},
-		"with a selector of results": {`max({__name__=~"up|seen"})`, 18 * time.Second, "1"},
+		"with a rarely sent series":  {`count(rare)`, 25 * time.Second, "1"},
+		"with a series that ended":   {`max(churn)`, 25 * time.Second, "1"},
+		"with an absent series":      {`up unless nothing`, 25 * time.Second, "1"},
+		"through another group":      {`source`, 25 * time.Second, "1"},
+		"with a selector of results": {`max({__name__=~"up|seen"})`, 25 * time.Second, "1"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withBed(t, func(t *testing.T, b *bed) {
@@ -94,13 +94,14 @@ func TestOnlyTheRulesOfAnAbsentSenderWait(t *testing.T) {
 	for name, meanwhile := range map[string]func(*bed){"undisturbed": func(*bed) {}, "with a failover": (*bed).failOver} {
 		t.Run(name, func(t *testing.T) {
 			withBed(t, func(t *testing.T, b *bed) {
-				b.startRelay("up", 5*time.Second, lagsFrom(5*time.Minute, 18*time.Second))
-				b.startRelay("pushed", 5*time.Second, lagsFrom(12*time.Minute, 18*time.Second))
+				b.startRelay("up", 5*time.Second, lagsFrom(5*time.Minute, 25*time.Second))
+				b.startRelay("pushed", 5*time.Second, lagsFrom(12*time.Minute, 25*time.Second))
 				b.putFile("a", file)
 				runUntil(5 * time.Minute)
 				b.requireRecording("chained", 8*time.Minute)
 				meanwhile(b)
 				b.requireRecording("chained", 12*time.Minute)
+				require.True(t, b.arrivals.Of("a", b.control.State().Tenant("a").GetIncarnation()).Gap.Lasts(time.Now()), "the tenant has no gap")
 				b.requireRecording("both", 14*time.Minute)
 				for name, want := range map[string]string{"quick": "12", "chained": "12", "slow": "12", "both": "24"} {
 					require.Equal(t, []string{want}, b.values(name), name)
