@@ -10,10 +10,12 @@ import (
 
 const (
 	// A tenant writes around the clock if it was active for minActivity of the day before its last write.
-	minActivity = 22 * time.Hour
+	minActivity = day - 75*time.Minute
 	day         = 24 * time.Hour
 	// maxPeriods also limits the gaps within that day, so that a job with short, recurring pauses does not qualify.
 	maxPeriods = 8
+	// maxDecline is the time for which such a tenant may write irregularly before it stops, as in a crash loop.
+	maxDecline = 3 * time.Hour
 )
 
 // An activity holds the latest periods in which a tenant's senders wrote, whatever the age of their samples. The newest

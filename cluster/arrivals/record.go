@@ -111,6 +111,8 @@ type Record struct {
 	Normal model.Time `json:"normal,omitzero"`
 	// Active includes deferred writes, and writes of old samples.
 	Active activity `json:"active,omitzero"`
+	// AroundTheClock is the last write that ended a day of activity.
+	AroundTheClock model.Time `json:"around_the_clock,omitzero"`
 }
 
 // writes sums up a node's write requests in one round.
@@ -137,7 +139,7 @@ func (r *Record) currentGap(now model.Time, margin time.Duration) Period {
 func (r *Record) add(w writes, now model.Time, margin time.Duration) {
 	present := Period{now, now.Add(margin)}
 	if w.stored || w.deferred {
-		r.Active.add(r.maxPause(margin), Period{now, now})
+		r.addActivity(margin, Period{now, now})
 	}
 	if w.deferred {
 		r.Deferred = r.Deferred.join(present, MaxBackoff)
@@ -190,9 +192,17 @@ func (r *Record) merge(other Record, margin time.Duration) {
 	}
 	r.Deferred = r.Deferred.join(other.Deferred, MaxBackoff)
 	r.Unwritten = r.Unwritten.join(other.Unwritten, MaxBackoff)
-	r.Active.add(r.maxPause(margin), other.Active[:]...)
-	if last := other.lastWrite(margin); last > r.Active.latest() { // release 0.7.0 does not record Active
-		r.Active.add(r.maxPause(margin), Period{last, last})
+	r.AroundTheClock = max(r.AroundTheClock, other.AroundTheClock)
+	if other.Active.latest() == 0 && other.isSteady() { // release 0.7.0 records only the last gap
+		other.Active[0] = Period{min(max(other.First, other.Gap.Until), other.Arrived), other.Arrived}
+	}
+	r.addActivity(margin, other.Active[:]...)
+}
+
+func (r *Record) addActivity(margin time.Duration, periods ...Period) {
+	r.Active.add(min(r.maxSilence(margin), maxSteadyLag+margin), periods...)
+	if r.Active.isAroundTheClock() {
+		r.AroundTheClock = r.Active.latest()
 	}
 }
 
@@ -206,12 +216,8 @@ func (r *Record) maxSilence(margin time.Duration) time.Duration {
 	return max(stoppedAfter, 3*min(r.usualLag(), maxSteadyLag)+margin)
 }
 
-// maxPause returns the longest time between two writes that is no gap in the tenant's activity.
-func (r *Record) maxPause(margin time.Duration) time.Duration {
-	return min(r.maxSilence(margin), maxSteadyLag+margin)
-}
-
 func (r *Record) isStopped(now model.Time, margin time.Duration) bool {
-	silence := now.Sub(r.lastWrite(margin))
-	return r.Active.isAroundTheClock() && silence > r.maxSilence(margin) && silence <= stoppedFor
+	last := r.lastWrite(margin)
+	silence := now.Sub(last)
+	return last.Sub(r.AroundTheClock) <= maxDecline && silence > r.maxSilence(margin) && silence <= stoppedFor
 }
