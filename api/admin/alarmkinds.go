@@ -70,7 +70,7 @@ type paging int
 
 const (
 	pagesAlways paging = iota
-	// pagesNever is for problems whose harmful consequences are problems of other kinds.
+	// pagesNever is for problems whose harmful consequences are problems of other kinds, or have their own alert.
 	pagesNever
 	// pagesUnlessSpare is for a node that runs but counts as failed, which the other kinds do not take into account.
 	pagesUnlessSpare
@@ -86,8 +86,8 @@ var alarmKinds = [alarmKindCount]struct {
 	manual string
 	paging paging
 }{
-	alarmNoLeader:          {"leader", "leader", "docs/troubleshoot.md#no-leader", pagesAlways},
-	alarmFewVoters:         {"leader", "voters", "docs/troubleshoot.md#no-leader", pagesAlways},
+	alarmNoLeader:          {"leader", "leader", "docs/troubleshoot.md#no-leader", pagesNever},
+	alarmFewVoters:         {"leader", "voters", "docs/troubleshoot.md#no-leader", pagesNever},
 	alarmNodeDown:          {"node_down", "contact", "docs/troubleshoot.md#a-dead-node", pagesNever},
 	alarmHungDisk:          {"node_impaired", "raft", "docs/runbooks.md#musternodeimpaired", pagesUnlessSpare},
 	alarmBrokenLink:        {"node_impaired", "links", "docs/runbooks.md#musternodeimpaired", pagesUnlessSpare},

@@ -108,7 +108,7 @@ func (o *Status) isRepairing() bool {
 		if n.Repair != nil && n.Repair.HeldUpBy != "" && n.Impaired == "" {
 			return false
 		}
-		expected = expected || n.Repair != nil || n.State == drained
+		expected = expected || (n.Repair != nil && n.Repair.State != "pending") || n.State == drained
 	}
 	return expected
 }

@@ -104,7 +104,7 @@ func TestMissingReplicasAreCriticalUnlessARepairProgresses(t *testing.T) {
 		"fetching":               {Status{Nodes: []NodeStatus{{}, fetching}}, false},
 		"paused for maintenance": {Status{Maintenance: true}, false},
 		"waiting for a node":     {Status{Alarms: []Alarm{{Kind: "node_down"}}}, false},
-		"never started":          {Status{Nodes: []NodeStatus{{}}}, true},
+		"never started":          {Status{Nodes: []NodeStatus{{}, {Repair: &Repair{State: "pending"}}}}, true},
 		"one of two is blocked":  {Status{Nodes: []NodeStatus{fetching, blocked}}, true},
 		"blocked in maintenance": {Status{Nodes: []NodeStatus{blocked}, Maintenance: true}, true},
 	} {

@@ -18,12 +18,19 @@ groups:
 
   - name: muster-cluster
     rules:
+      # 0 also if the node cannot work with its leader, or has created a second cluster.
+      - record: instance:muster_cluster_led:bool
+        expr: |
+          0 * max without (kind) (muster_cluster_problems{kind="leader"} > 0)
+            or 0 * (muster_cluster_members == 1 and on (job) muster_cluster_members > 1)
+            or muster_cluster_has_leader
       - alert: MusterUnhealthy
-        # The second metric stands in on nodes of release 0.7.0, which lack the first.
+        # muster_cluster_problems stands in on nodes of release 0.7.0. The last operand bridges an election.
         expr: |
           max by (job, kind) (
-            (muster_cluster_critical_problems or muster_cluster_problems{kind!="node_down"})
+            (muster_cluster_critical_problems or muster_cluster_problems{kind!~"leader|node_down"})
               unless on (job, instance) muster_cluster_has_leader == 0
+              or (max_over_time(muster_cluster_critical_problems[2m]) and on (job, instance) instance:muster_cluster_led:bool == 0)
           ) > 0
         for: 5m
         labels: {severity: critical}
@@ -49,14 +56,14 @@ groups:
           summary: "{{ $labels.instance }} is down: check its log and start it"
           runbook_url: http://{{ range query "topk(1, up{job=~'muster.*'})" }}{{ .Labels.instance }}{{ end }}/docs/runbooks.md#musternodedown
       - alert: MusterNoLeader
-        expr: max by (job) (muster_cluster_has_leader or up{job=~"muster.*"} == 0) == 0
+        expr: max by (job) (instance:muster_cluster_led:bool or up{job=~"muster.*"} == 0) == 0
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} has no Raft leader: start the voters that are down, and check the network between members"
           runbook_url: http://{{ range query "topk(1, up{job=~'muster.*'})" }}{{ .Labels.instance }}{{ end }}/docs/runbooks.md#musternoleader
       - alert: MusterNoLeader
-        expr: muster_cluster_has_leader == 0 and on (job) muster_cluster_has_leader == 1
+        expr: instance:muster_cluster_led:bool == 0 and on (job) instance:muster_cluster_led:bool == 1
         for: 2m
         labels: {severity: warning}
         annotations:

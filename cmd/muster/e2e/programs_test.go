@@ -30,6 +30,6 @@ func TestSelftest(t *testing.T) {
 func TestAlertsFireWhenTheyShould(t *testing.T) {
 	t.Parallel()
 	promtool := testkit.Program(t, "promtool")
-	out, err := exec.CommandContext(t.Context(), promtool, "test", "rules", filepath.Join(monitoringIn, "rules_test.yml")).CombinedOutput()
+	out, err := exec.CommandContext(t.Context(), promtool, "test", "rules", filepath.Join(monitoringIn, "rules_test.yml"), filepath.Join(monitoringIn, "rules_leader_test.yml")).CombinedOutput()
 	require.NoError(t, err, "%s", out)
 }
