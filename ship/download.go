@@ -121,7 +121,7 @@ func (d *download) fetchAll(ctx context.Context) error {
 // search finds the block's remains. It fetches the chunks only if the index is not enough.
 func (d *download) search(ctx context.Context) (remains, error) {
 	if err := d.fetchIndex(ctx); errors.Is(err, errMissingFile) && d.Sources == 0 {
-		return remains{}, nil // only the index has labels
+		return remains{}, confirmAbsent(ctx, d.bucket, d.ID, indexName) // only the index has labels
 	} else if err != nil {
 		return remains{}, err
 	}

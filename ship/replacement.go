@@ -42,8 +42,8 @@ func (p *sweepPass) checkReplaced(ctx context.Context, b *catalogue.Block, mark 
 	}
 	inner, err := catalogue.ReadMeta(ctx, p.bucket, b.ID, p.listed.Labels)
 	switch {
-	case errors.Is(err, catalogue.ErrNoMeta): // the deletion has begun
-		return nil
+	case errors.Is(err, catalogue.ErrNoMeta): // the deletion may have begun
+		return confirmAbsent(ctx, p.bucket, b.ID, metaName)
 	case errors.Is(err, catalogue.ErrBadMeta):
 		return fmt.Errorf("its replacement cannot be identified: %w: restore the file, or delete the block", err)
 	case err != nil:

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"path"
 	"slices"
 
 	"github.com/oklog/ulid/v2"
@@ -25,6 +27,20 @@ func CheckReads(ctx context.Context, b objstore.Bucket) error {
 		return nil
 	}
 	return m.Probe(ctx) // a lifecycle rule may have archived the marker
+}
+
+// confirmAbsent returns an error unless a listing of a block agrees with a 404 for one of its files.
+func confirmAbsent(ctx context.Context, b objstore.Bucket, id ulid.ULID, file string) error {
+	names, err := filesOf(ctx, b, id)
+	switch {
+	case err != nil:
+		return err
+	case len(names) == 0: // the block is gone, or the response was a proxy's page
+		return ErrRelist
+	case slices.Contains(names, path.Join(id.String(), file)):
+		return fmt.Errorf("%s is listed, but %w", file, errWithheld)
+	}
+	return nil
 }
 
 // ErrUnconfirmed indicates that a listing has new faults, and must be repeated with the same Audit.
