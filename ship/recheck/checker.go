@@ -186,6 +186,8 @@ func (c *Checker) repeat(ctx context.Context, r *failedRead) bool {
 		r.dueAt = time.Now()
 	case reader.IsBucketFault(err):
 		c.confirm(r, err)
+	case err != nil && r.isConfirmed() && r != c.suspectOf(*r.part.Block()).reads[whole]:
+		r.dueAt = time.Now().Add(Delay) // a lack of resources disproves nothing, and a query's failure expires
 	default:
 		c.finish(r, err)
 	}

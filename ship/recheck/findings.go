@@ -15,6 +15,9 @@ import (
 // handover is the time in which confirmed damage reaches all members as a loss in the catalogue.
 const handover = 20 * time.Minute
 
+// maxOverdue limits how long a node that cannot reach the bucket makes all members keep their copies of a suspect.
+const maxOverdue = 6 * time.Hour
+
 // Report is damage that a member or the catalogue has reported.
 type Report struct {
 	Damage string
@@ -111,7 +114,7 @@ func (c *Checker) Doubted() (out []*catalogue.Block) {
 	c.each(func(s *suspect) {
 		for _, r := range s.reads {
 			mayBeDamage := r.err == nil || errors.Is(r.err, reader.ErrDamaged)
-			if mayBeDamage && (!r.isConfirmed() || time.Since(r.confirmedAt) < handover) {
+			if mayBeDamage && time.Since(r.dueAt) < maxOverdue && (!r.isConfirmed() || time.Since(r.confirmedAt) < handover) {
 				out = append(out, s.block)
 				return
 			}
