@@ -1,8 +1,11 @@
 package reader
 
 import (
+	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
+	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -121,6 +124,7 @@ func (w *wholeScan) resume(ctx context.Context, r *read) error {
 		}
 	}
 	visited := 0
+	w.series.headers = true
 	w.series.visit = func(labels.Labels, []chunks.Meta) error {
 		visited++
 		if visited > batchSeries && time.Since(began) > verifyTurn {
@@ -129,4 +133,17 @@ func (w *wholeScan) resume(ctx context.Context, r *read) error {
 		return nil
 	}
 	return r.eachSeries(ctx, &w.series)
+}
+
+// verifyHeader checks the magic number and the format of an open chunk file.
+func (r *read) verifyHeader(ctx context.Context, f *file) error {
+	const format = 1
+	want := append(binary.BigEndian.AppendUint32(nil, chunks.MagicChunks), format)
+	if err := r.fetch(ctx, f, span{0, len(want)}); err != nil {
+		return err
+	}
+	if !bytes.HasPrefix(f.data, want) {
+		return fmt.Errorf("%s has an invalid header", f.name)
+	}
+	return nil
 }

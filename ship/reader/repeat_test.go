@@ -12,8 +12,11 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
+	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
+
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
 func TestVerifyReadsTheFailedPartFromTheBucket(t *testing.T) {
@@ -72,4 +75,21 @@ func TestASlowVerificationYieldsAndFinishes(t *testing.T) {
 		}
 		require.NoError(t, err)
 	})
+}
+
+// Queries skip the header, but a compaction fails on it.
+func TestAWholeBlockIncludesTheHeadersOfItsChunkFiles(t *testing.T) {
+	dir := t.TempDir()
+	id := writeBlock(t, dir, 10)
+	c := newTestCache(t, dir, ample)
+	file := filepath.Join(dir, id.String(), "chunks", "000001")
+	sound := readFile(t, file)
+	for at := range chunks.SegmentHeaderSize {
+		damaged := bytes.Clone(sound)
+		damaged[at] ^= 1
+		require.NoError(t, os.WriteFile(file, damaged, 0o600))
+		_, want := blockdir.Check(t.Context(), filepath.Join(dir, id.String()), id)
+		got := c.Verify(t.Context(), Whole(c.query(id).Block))
+		require.Equal(t, errors.Is(want, blockdir.ErrDamaged), errors.Is(got, ErrDamaged), "byte %d: %v", at, want)
+	}
 }

@@ -34,6 +34,7 @@ func (c *Cache) Series(ctx context.Context, q Query, skipChunks bool, visit func
 // scan holds the state that the attempts of a query share.
 type scan struct {
 	skipChunks bool
+	headers    bool // whether to verify the headers of the chunk files, which queries do not need
 	visit      func(labels.Labels, []chunks.Meta) error
 	next       storage.SeriesRef // earlier series have been visited
 }
@@ -150,6 +151,11 @@ func (r *read) fetchAndVisit(ctx context.Context, s *scan, batch []entry) error 
 		segments[segment] = f
 		if err := r.fetchChunks(ctx, f, at); err != nil {
 			return err
+		}
+		if s.headers {
+			if err := r.verifyHeader(ctx, f); err != nil {
+				return err
+			}
 		}
 	}
 	for i, e := range batch {
