@@ -32,9 +32,11 @@ func (f failure) again(err error) failure {
 	return failure{err, backoff, time.Now().Add(backoff), f.err != nil || errors.Is(err, ship.ErrTooLarge)}
 }
 
-// failAgain is like failure.again, but counts from the start while the bucket does not work.
+// failAgain is like failure.again, but counts from the start while the bucket does not work, or if the job was only
+// too large before.
 func (w *Worker) failAgain(ctx context.Context, last failure, err error) failure {
-	if last.err != nil && ship.CheckReads(ctx, w.cfg.Bucket) != nil {
+	fitsNow := errors.Is(last.err, ship.ErrTooLarge) && !errors.Is(err, ship.ErrTooLarge)
+	if fitsNow || (last.err != nil && ship.CheckReads(ctx, w.cfg.Bucket) != nil) {
 		last = failure{}
 	}
 	return last.again(err)

@@ -2,6 +2,7 @@ package compaction
 
 import (
 	"context"
+	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -26,7 +27,7 @@ type workerBed struct {
 	*statetest.Cluster
 	*objstore.InMemBucket
 	*Worker
-	denies bool
+	denies, sendsPages bool
 }
 
 func (b *workerBed) Health() []*clusterpb.Health {
@@ -39,6 +40,13 @@ func (b *workerBed) Delete(ctx context.Context, name string) error {
 		return os.ErrPermission
 	}
 	return b.InMemBucket.Delete(ctx, name)
+}
+
+func (b *workerBed) Get(ctx context.Context, name string) (io.ReadCloser, error) {
+	if b.sendsPages {
+		return io.NopCloser(strings.NewReader("<p>Back soon")), nil
+	}
+	return b.InMemBucket.Get(ctx, name)
 }
 
 func (b *workerBed) setHistory(mode string) {
@@ -110,4 +118,30 @@ func TestAFailedJobBacksOffAndIsReported(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 	})
+}
+
+func TestAFirstFailedReadOfAFormerlyOversizedJobIsASuspicion(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newWorkerBed(t)
+		tenant := b.plan()[0]
+		job := *tenant.next
+		tenant.failed[job.Key] = failure{err: ship.ErrTooLarge, backoff: 16 * time.Hour}
+		b.compact(t.Context(), tenant, job)
+		b.plan()
+		require.Empty(t, b.Status().Failures)
+		require.Equal(t, minBackoff, tenant.failed[job.Key].backoff)
+	})
+}
+
+func TestAnErasureIsNotReportedWhileTheBucketSendsPages(t *testing.T) {
+	b := newWorkerBed(t)
+	confirmed := false
+	b.cfg.ConfirmUpload = func(context.Context, ship.Source) error {
+		confirmed = true
+		return errOutdated
+	}
+	for _, b.sendsPages = range []bool{true, false} {
+		require.Error(t, b.reportErased(t.Context(), b.erasureOf("a"), ship.Deletion{}))
+		require.Equal(t, !b.sendsPages, confirmed)
+	}
 }
