@@ -5,9 +5,12 @@ import (
 	"io"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/oklog/ulid/v2"
 	"github.com/stretchr/testify/require"
+	"github.com/thanos-io/objstore"
 
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
@@ -69,4 +72,28 @@ func TestAListingWithNewFaultsIsRepeated(t *testing.T) {
 		f.run(p)
 		require.NotEqual(t, f.now, p.listedAt, "a known fault causes no further listing")
 	}
+}
+
+// slowListings takes ten minutes to list the blocks.
+type slowListings struct{ objstore.Bucket }
+
+func (b slowListings) IterWithAttributes(ctx context.Context, dir string, f func(objstore.IterObjectAttributes) error, opts ...objstore.IterOption) error {
+	time.Sleep(10 * time.Minute)
+	return b.Bucket.IterWithAttributes(ctx, dir, f, opts...)
+}
+
+func TestASlowListingWithNewFaultsIsPublished(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.upload("a")
+		p := f.newPurger("n1")
+		p.cfg.Marker.Inventory.Bucket = slowListings{&pagedBucket{f.bucket, 100}}
+		p.cfg.Reports = func(context.Context, map[string]int64) map[string]*ship.UploadReport { return nil }
+		for range 3 {
+			f.now = time.Now()
+			f.run(p)
+		}
+		require.NotNil(t, p.cfg.Catalogue.Latest())
+		require.Len(t, p.cfg.Catalogue.Latest().Damaged, 1)
+	})
 }

@@ -142,7 +142,7 @@ func (p *Cleaner) countConfirmed(ctx, counting context.Context) error {
 	if err := inventory.List(ctx); err != nil {
 		return errors.Join(err, ship.ErrRelist)
 	}
-	return inventory.Count(counting)
+	return inventory.Count(ctx) // the listing may have used up the timeout, and few objects are still unread
 }
 
 // count writes a new catalogue if one is due, or if a store has left since the last listing. After a
