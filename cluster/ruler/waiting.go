@@ -111,7 +111,7 @@ func (w *worker) reasonToWait(ctx context.Context, s step) string {
 		}
 		return w.lateSource(ctx, s.at, deferrableRules)
 	}
-	w.watermarks = watermarks{}
+	w.watermarks = nil
 	if w.arrivals().Unwritten.Lasts(w.cfg.Now()) {
 		return w.lateSource(ctx, s.at.Add(-maxWriteDelay), deferrableRules)
 	}

@@ -15,8 +15,8 @@ import (
 	"github.com/muster-metrics/muster/cluster/arrivals"
 )
 
-// searchShare limits the searches for watermarks to the inverse share of a group's time, because its alerts wait.
-const searchShare = 10
+// searchWait is the time for which a group, and so its alerts, waits for a search. A longer search continues beside it.
+const searchWait = time.Second
 
 // watermarks records how far the inputs of a group's recording rules have arrived during one incident.
 type watermarks struct {
@@ -24,10 +24,19 @@ type watermarks struct {
 	group        *group
 	dependencies *dependencies
 	byRule       map[*rule]ruleInputs
-	searchedAt   time.Time
-	searchTook   time.Duration
-	// resumedAt is the time of the first search that found a sample from after the start of the incident.
+	// search receives the result of the running search. It is nil between searches.
+	search chan searchResult
+	last   searchResult
+	// resumedAt is the time of the first search that found a sample from after the start of the incident. It belongs
+	// to the running search, like watermark.doubtful.
 	resumedAt time.Time
+}
+
+// A searchResult holds raised watermarks. They take effect together, so that no rule overtakes a rule that it reads.
+type searchResult struct {
+	until map[*watermark]model.Time
+	ended time.Time
+	took  time.Duration
 }
 
 // ruleInputs holds the watermarks of the series that a recording rule reads, also through other rules.
@@ -43,7 +52,7 @@ type watermark struct {
 	offset    time.Duration
 	ofResults bool
 	until     model.Time
-	// doubtful holds the time at which a search first found the last sample of each doubtful series; see raise.
+	// doubtful holds the time at which a search first found the last sample of each doubtful series; see readWatermark.
 	doubtful map[sampleID]time.Time
 }
 
@@ -56,8 +65,8 @@ func lacks(sampleTime time.Time, marks ...*watermark) bool {
 	return slices.ContainsFunc(marks, func(m *watermark) bool { return m.until.Time().Before(sampleTime.Add(-m.offset)) })
 }
 
-func newWatermarks(g *group, d *dependencies, since time.Time) watermarks {
-	all := watermarks{since: since, group: g, dependencies: d, byRule: map[*rule]ruleInputs{}}
+func newWatermarks(g *group, d *dependencies, since time.Time) *watermarks {
+	all := &watermarks{since: since, group: g, dependencies: d, byRule: map[*rule]ruleInputs{}}
 	known := map[string]*watermark{}
 	share := func(m *watermark) *watermark {
 		key := fmt.Sprint(m.matchers, m.offset, m.ofResults)
@@ -89,15 +98,24 @@ func newWatermarks(g *group, d *dependencies, since time.Time) watermarks {
 
 // lack reports whether the last search has not shown that the senders' series of a rule have passed the given time.
 func (all *watermarks) lack(r *rule, sampleTime time.Time) bool {
+	if all == nil {
+		return true
+	}
 	inputs, known := all.byRule[r]
 	return !known || lacks(sampleTime, inputs.sent...)
 }
 
 // inputsHavePassed reports whether the inputs of some recording rules have passed the given time, despite an incident.
 func (w *worker) inputsHavePassed(ctx context.Context, rules []*rule, since, sampleTime time.Time) bool {
-	all := &w.watermarks
-	if d := w.dependencies(); !all.since.Equal(since) || all.group != w.group || all.dependencies != d {
-		*all = newWatermarks(w.group, d, since)
+	all := w.watermarks
+	if d := w.dependencies(); all == nil || !all.since.Equal(since) || all.group != w.group || all.dependencies != d {
+		all = newWatermarks(w.group, d, since)
+		w.watermarks = all
+	}
+	select {
+	case result := <-all.search:
+		all.apply(result)
+	default:
 	}
 	latest := w.group.stepAt(w.last).sampleTime
 	needed := map[*watermark]bool{}
@@ -112,7 +130,7 @@ func (w *worker) inputsHavePassed(ctx context.Context, rules []*rule, since, sam
 	if w.arrivals().Newest.Time().Before(sampleTime) { // probably no sender has returned
 		pause = max(pause, w.group.Interval())
 	}
-	if len(needed) > 0 && time.Since(all.searchedAt) >= max(pause, searchShare*all.searchTook) {
+	if len(needed) > 0 && all.search == nil && time.Since(all.last.ended) >= max(pause, all.last.took) {
 		w.searchWatermarks(ctx, needed)
 	}
 	return !slices.ContainsFunc(rules, func(r *rule) bool { return all.lack(r, sampleTime) })
@@ -120,28 +138,45 @@ func (w *worker) inputsHavePassed(ctx context.Context, rules []*rule, since, sam
 
 // searchWatermarks raises some watermarks. Their order is random, so that searches that time out still reach all of them.
 func (w *worker) searchWatermarks(ctx context.Context, needed map[*watermark]bool) {
-	ctx, cancel := context.WithTimeout(ctx, w.cfg.Timing.Stretch(maxSearch))
-	defer cancel()
-	all := &w.watermarks
-	all.searchedAt = time.Now()
-	for m := range needed {
-		if ctx.Err() == nil {
-			w.raise(ctx, m)
+	all := w.watermarks
+	done := make(chan searchResult, 1)
+	all.search = done
+	w.running.Go(func() {
+		ctx, cancel := context.WithTimeout(ctx, w.cfg.State().QuerySettings().Timeout)
+		defer cancel()
+		began := time.Now()
+		raised := map[*watermark]model.Time{}
+		for m := range needed {
+			if until, found := w.readWatermark(ctx, all, m); found {
+				raised[m] = until
+			}
 		}
+		done <- searchResult{raised, time.Now(), time.Since(began)}
+	})
+	select {
+	case result := <-done:
+		all.apply(result)
+	case <-time.After(searchWait):
 	}
-	all.searchTook = time.Since(all.searchedAt)
 }
 
-// raise reads the series of a watermark. After an error the watermark stays, so its rules keep waiting.
+func (all *watermarks) apply(result searchResult) {
+	for m, until := range result.until {
+		m.until = until
+	}
+	all.last = result
+	all.search = nil
+}
+
+// readWatermark reads a selector's series. After an error it returns false, so the rules keep waiting.
 //
 // A series was current if, at the start of the incident, its next sample could still arrive in time for the rule. A
 // slightly older series, or a series that began later, is doubtful: it may have ended without a stale marker. It counts
 // until its sender has had time to retry, and for as long as its samples keep arriving.
-func (w *worker) raise(ctx context.Context, m *watermark) {
-	all := &w.watermarks
+func (w *worker) readWatermark(ctx context.Context, all *watermarks, m *watermark) (model.Time, bool) {
 	now := w.cfg.Now()
 	since := model.Time(all.since.UnixMilli())
-	currentFrom := since.Add(-max(w.group.QueryOffset()+m.offset, usualDelivery))
+	currentFrom := since.Add(-max(all.group.QueryOffset()+m.offset, usualDelivery))
 	doubtfulFrom := min(currentFrom, since.Add(-maxDelivery))
 	mayRetry := all.resumedAt.IsZero() || now.Sub(all.resumedAt) < arrivals.MaxBackoff
 	newest := w.arrivals().Newest
@@ -169,15 +204,14 @@ func (w *worker) raise(ctx context.Context, m *watermark) {
 		return err
 	}, m.matchers...)
 	if err != nil {
-		return
+		return 0, false
 	}
 	if all.resumedAt.IsZero() && newest > since {
 		all.resumedAt = now
 	}
 	m.doubtful = doubtful
-	if until != model.Latest || (!mayRetry && !m.ofResults) { // a backlog may begin the selector's first series
-		m.until = min(until, newest)
-	}
+	mayBegin := mayRetry || m.ofResults // a backlog may begin the selector's first series
+	return min(until, newest), until != model.Latest || !mayBegin
 }
 
 // An extent describes the timestamps of a series.

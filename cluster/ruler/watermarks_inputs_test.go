@@ -97,7 +97,7 @@ func TestARuleGoesOnWithoutASeriesThatEndedBeforeTheGap(t *testing.T) {
 	}
 }
 
-func TestSlowSearchesForInputsDelayAlertsByLessThanAnInterval(t *testing.T) {
+func TestSlowSearchesForInputsDoNotDelayAlerts(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		b.startRelay("up", 5*time.Second, lagsFrom(5*time.Minute, 25*time.Second))
 		b.putFile("a", "groups:"+offsetGroup("g", `{record: seen, expr: source}, {alert: A, expr: vector(1)}`)+
@@ -119,7 +119,6 @@ func TestSlowSearchesForInputsDelayAlertsByLessThanAnInterval(t *testing.T) {
 			due = due.Add(20 * time.Second)
 			worst = max(worst, (<-evaluated).Sub(due))
 		}
-		require.Less(t, worst, 20*time.Second)
-		t.Log("worst delay:", worst)
+		require.LessOrEqual(t, worst, maxSearch)
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/promql"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cluster/timing"
@@ -134,5 +135,25 @@ func TestWaitingForASenderRaisesNoAlarm(t *testing.T) {
 			require.Zero(t, b.ruler.Report().GetLateGroups(), "at %s", at)
 			require.True(t, b.status("a").Late, "the list of groups shows the wait")
 		}
+	})
+}
+
+func TestALongSearchEndsTheWaitAndDelaysNoAlert(t *testing.T) {
+	withBed(t, func(t *testing.T, b *bed) {
+		b.startRelay("up", 5*time.Second, lagsFrom(5*time.Minute, 25*time.Second))
+		b.putFile("a", "groups:"+offsetGroup("g", `{record: seen, expr: up}, {alert: A, expr: vector(1)}`))
+		runUntil(5 * time.Minute)
+		var last time.Time
+		b.intercept(func(c call) error {
+			if c.query == "vector(1)" {
+				assert.True(t, last.IsZero() || time.Since(last) <= 20*time.Second+searchWait)
+				last = time.Now()
+			}
+			if _, isSearch := c.ctx.Deadline(); isSearch && c.kind == "select" {
+				return sleep(c.ctx, 20*time.Second, nil)
+			}
+			return nil
+		})
+		b.requireRecording("seen", 12*time.Minute)
 	})
 }

@@ -46,7 +46,7 @@ type worker struct {
 	outbox      outbox
 	waiting     waiting
 	inputs      seriesCheck
-	watermarks  watermarks
+	watermarks  *watermarks // nil unless samples are outstanding
 
 	// Only the worker's goroutine changes these fields.
 	mu       sync.Mutex
