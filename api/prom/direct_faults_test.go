@@ -49,7 +49,7 @@ func TestARestoredChunkFileIsFetchedAgain(t *testing.T) {
 		require.NoError(t, k.Bucket.Upload(t.Context(), own.ID.String()+"/chunks/000001", bytes.NewReader(wrong)))
 		b := k.readers(3, k.Bucket, 1<<30)
 		b.AddTenant("a")
-		require.Contains(t, b.members[0].query("a", countAll).requireIncomplete(t), "restore the block's files")
+		require.Contains(t, b.members[0].query("a", countAll).requireIncomplete(t), own.ID.String()+" is damaged")
 		k.uploadFiles(own)
 		requireValue(t, b.members[0], "a", countAll, 1)
 	})
