@@ -8,7 +8,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -16,6 +15,7 @@ import (
 	"github.com/thanos-io/objstore"
 
 	"github.com/muster-metrics/muster/cluster/timing"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // fakeBucket serves three bytes for each name. A name such as "9s/a" sets the delay of the second and the third byte.
@@ -71,7 +71,7 @@ type fixture struct {
 }
 
 func withFixture(t *testing.T, test func(*testing.T, *fixture)) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		f := &fixture{t: t}
 		f.Bucket = New(&f.inner, timing.Timing{})
 		defer f.Stop()
