@@ -20,7 +20,7 @@ type verification struct {
 	err error
 }
 
-// verificationLifetime is how long confirmed damage applies to further sweeps. Other results apply to one sweep.
+// verificationLifetime is the time for which confirmed damage applies to further sweeps. Other results apply to one sweep.
 const verificationLifetime = time.Hour
 
 // mayReplace reports whether the block out may have the samples of the block in. Either may lack the replica label,

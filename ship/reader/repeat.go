@@ -19,7 +19,7 @@ import (
 	"github.com/muster-metrics/muster/ship/catalogue"
 )
 
-// verifyTurn is how long the verification of a whole block runs before it yields to other parts.
+// verifyTurn is the time for which the verification of a whole block runs before it yields to other parts.
 const verifyTurn = 20 * time.Second
 
 // ErrUnfinished indicates that Verify has found no fault so far, and continues at the next call.

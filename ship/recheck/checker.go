@@ -25,9 +25,9 @@ const (
 	maxDelay = 4 * time.Minute
 	// roundInterval is the time between two looks for due reads. They send no request.
 	roundInterval = 5 * time.Second
-	// queryMemory is how long a confirmed failure is kept after the last query that had it.
+	// queryMemory is the time for which a confirmed failure is kept after the last query that had it.
 	queryMemory = time.Hour
-	// verdictMemory is how long a finished verification applies to the same report.
+	// verdictMemory is the time for which a finished verification applies to the same report.
 	verdictMemory = 30 * time.Minute
 	// maxReads limits the failed reads of one block. Further queries find any other damage again.
 	maxReads = 4
