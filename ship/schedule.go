@@ -56,6 +56,8 @@ type attempt struct {
 	// out may still reach the bucket.
 	id      ulid.ULID
 	content string
+	// idBlocks is the number of blocks that were waiting when id was assigned.
+	idBlocks int
 	// variants holds the IDs of the parts whose form differs from the form of id.
 	variants []ulid.ULID
 	// awaited holds the last offer of each node that has been the first candidate, so that an offer which
@@ -132,6 +134,8 @@ func candidatesByTenant(offers map[string]Offer, bucket string) map[tsdb.Key][]c
 type job struct {
 	Window
 	*attempt
+	// waiting is the number of waiting blocks when the job became due.
+	waiting int
 	// forced is true if the node builds the window whether or not it is due.
 	forced bool
 	// overdue is true if the node no longer waits for another builder.
@@ -151,7 +155,7 @@ func (s *Shipper) dueJobs(state *sourceState, forced bool) (jobs []job, blocks i
 	defer s.statesMu.Unlock()
 	for _, w := range slices.SortedFunc(maps.Keys(state.windows), func(a, b Window) int { return cmp.Compare(a.MinTime, b.MinTime) }) {
 		if a := state.windows[w]; a.due || forced {
-			jobs, blocks = append(jobs, job{Window: w, attempt: a, forced: forced}), blocks+a.blocks
+			jobs, blocks = append(jobs, job{Window: w, attempt: a, waiting: a.blocks, forced: forced}), blocks+a.blocks
 		}
 	}
 	return jobs, blocks

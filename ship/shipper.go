@@ -55,6 +55,8 @@ type Config struct {
 	// Form returns the form of new blocks: exported.Plain for one block per form, or the exported.Marked or
 	// exported.Guessed of older cluster versions. Nil means Guessed.
 	Form func() exported.Form
+	// NewID returns a block ID that names this process; see catalogue.Uploader. If it is nil, IDs are random.
+	NewID func(time.Time) ulid.ULID
 	// Deletions returns a tenant's deletions of series, of which uploads apply the final ones. It may be nil.
 	Deletions func(tsdb.Key) deleted.Set
 	// Uploads records in the bucket which blocks this cluster created. If it is nil, the blocks of

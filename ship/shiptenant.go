@@ -84,15 +84,30 @@ func (s *Shipper) shipTenant(ctx, work context.Context, state *sourceState, roun
 	}
 }
 
-// assignID gives the job a new block ID, unless it can still use the ID of its previous attempt.
+// assignID gives the job a new block ID, unless it can still use the ID of its previous attempt. An ID must not be
+// older than the job's local blocks, because a backup that knows the ID is taken to have its samples.
 func (s *Shipper) assignID(j job) {
-	if now := s.cfg.Now(); now.Sub(j.id.Timestamp()).Abs() >= maxIDAge {
-		j.id, j.content, j.variants = ulid.MustNewDefault(now), "", nil
-		if s.cfg.Form != nil {
-			// With the default entropy, IDs of one millisecond may differ only in the bytes that are replaced.
-			j.id = catalogue.WithForm(ulid.MustNew(ulid.Timestamp(now), rand.Reader), s.cfg.Form())
-		}
+	now := s.cfg.Now()
+	hasGrown := j.content == "" && j.waiting > j.idBlocks // uploadBuilt detects a change of content
+	if now.Sub(j.id.Timestamp()).Abs() < maxIDAge && !hasGrown {
+		return
 	}
+	j.id, j.content, j.variants = s.newID(now), "", nil
+	j.idBlocks = j.waiting
+	if s.cfg.Form != nil {
+		j.id = catalogue.WithForm(j.id, s.cfg.Form())
+	}
+}
+
+func (s *Shipper) newID(now time.Time) ulid.ULID {
+	switch {
+	case s.cfg.NewID != nil:
+		return s.cfg.NewID(now)
+	case s.cfg.Form != nil:
+		// With the default entropy, IDs of one millisecond may differ only in the bytes that WithForm replaces.
+		return ulid.MustNew(ulid.Timestamp(now), rand.Reader)
+	}
+	return ulid.MustNewDefault(now)
 }
 
 // form returns the job's Config.Form. It depends only on the block ID, so the two agree even if the cluster

@@ -12,7 +12,8 @@ import (
 type Holdings interface {
 	// ExpiredBefore returns the exclusive end of a tenant's blocks that members have deleted, or math.MinInt64.
 	ExpiredBefore(tsdb.Key) int64
-	// Missed reports whether a source of a block may be newer than the backups from which the members were restored.
+	// Missed reports whether a source of a block may come from another instance of the cluster, or from after the
+	// backups from which the members were restored.
 	Missed(*catalogue.Block) bool
 }
 
@@ -25,7 +26,7 @@ func (p *Plan) applyHoldings(st *state.State, h Holdings) {
 		p.Border = end
 		p.removed = end
 	}
-	if st.Supports(state.SharedOutages) {
+	if st.Supports(state.SharedOutages) || len(st.Members()) == 1 {
 		p.missed = h.Missed
 	}
 }

@@ -42,6 +42,8 @@ type Block struct {
 	Sources int   `json:"sources"`
 	FirstMs int64 `json:"first_ms"`
 	LastMs  int64 `json:"last_ms"`
+	// Uploaders is set if the block is compacted, and a source has a tag. AnyUploader also covers the other blocks.
+	Uploaders []Uploader `json:"uploaders,omitempty"`
 	// Owner is the tenant's incarnation whose upload records list all sources, or 0.
 	Owner uint64 `json:"owner,omitzero"`
 	// CoveredBy is an unmarked raw block that has all sources of this block, if any. Several raw blocks
@@ -225,6 +227,9 @@ func ParseMeta(text []byte, id ulid.ULID, names Labels) (Meta, error) {
 		Compacted: len(sources) > 1 || sources[0] != id, External: t.Source != "receive" && t.Source != "compactor",
 		Form: form, ExactNames: form == exported.Marked,
 		Author: m.Author, Samples: m.Stats.NumSamples, Digest: DigestOf(sources),
+	}
+	if b.Compacted {
+		b.Uploaders = uploadersOf(sources)
 	}
 	for _, f := range t.Files {
 		b.Bytes += f.Size

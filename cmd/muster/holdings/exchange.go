@@ -6,10 +6,12 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/fanout"
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -28,6 +30,7 @@ type Config struct {
 	Record  *Record
 	Members *fanout.Group
 	State   func() *state.State
+	Health  func() []*clusterpb.Health
 	// Catalogue returns the current catalogue of the bucket to which this node has uploaded, or nil.
 	Catalogue func() *catalogue.Catalogue
 	Now       func() time.Time
@@ -38,12 +41,25 @@ type Config struct {
 type Exchange struct {
 	cfg  Config
 	call fanout.Call[int64, facts]
+	// pull returns a member's uploaders unless they have the given digest, and push adds to them.
+	pull fanout.Call[uint64, uploaderList]
+	push fanout.Call[uploaderList, struct{}]
 }
 
-// NewExchange returns an Exchange, and registers its report with the group.
+// NewExchange returns an Exchange, and registers its reports with the group.
 func NewExchange(cfg Config) *Exchange {
 	e := &Exchange{cfg: cfg}
 	e.call = fanout.Handle(cfg.Members, "holdings", e.report)
+	e.pull = fanout.Handle(cfg.Members, "uploaders", func(_ context.Context, digest uint64) (uploaderList, error) {
+		if l := cfg.Record.uploaders.list(); l.digest() != digest {
+			return l, nil
+		}
+		return uploaderList{}, nil
+	})
+	e.push = fanout.Handle(cfg.Members, "new-uploads", func(_ context.Context, l uploaderList) (struct{}, error) {
+		cfg.Record.uploaders.merge(l)
+		return struct{}{}, nil
+	})
 	return e
 }
 
@@ -54,7 +70,7 @@ func (e *Exchange) report(_ context.Context, nowMs int64) (facts, error) {
 	}
 	st := e.cfg.State()
 	own := e.cfg.Record.facts.Load()
-	out := facts{Outages: own.Outages, Expired: map[string]int64{}}
+	out := facts{Tagged: true, Outages: own.Outages, Expired: map[string]int64{}}
 	for key, end := range own.Expired {
 		if t := tenantOf(st, key); t != nil && end > st.ExpiredBefore(t, nowMs) {
 			out.Expired[key] = end
@@ -66,6 +82,9 @@ func (e *Exchange) report(_ context.Context, nowMs int64) (facts, error) {
 // Run updates the record until ctx is canceled.
 func (e *Exchange) Run(ctx context.Context) error {
 	r := e.cfg.Record
+	var announcing sync.WaitGroup
+	announcing.Go(func() { e.announce(ctx) })
+	defer announcing.Wait()
 	var lastMs int64
 	var interval time.Duration
 	var checked *catalogue.Catalogue
@@ -89,13 +108,46 @@ func (e *Exchange) Run(ctx context.Context) error {
 	})
 	if r.started.Load() {
 		r.update(func(f *facts) { f.Running = e.cfg.Now().UnixMilli() })
+		e.noteReleases(r.mixed.Load())
 	}
 	return nil
 }
 
+func (e *Exchange) isOther(node string) bool { return node != e.cfg.Members.Self() }
+
+// announce sends this process' new IDs to the other members, so that they know an ID before a catalogue has its
+// block. A member that misses the message fetches the IDs later.
+func (e *Exchange) announce(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-e.cfg.Record.uploaders.created:
+			e.push.DoSome(ctx, e.cfg.Record.uploaders.listOwn(), e.isOther)
+		}
+	}
+}
+
+// noteReleases records whether a member runs a release without tags, and saves the uploaders.
+func (e *Exchange) noteReleases(mixed bool) {
+	r := e.cfg.Record
+	if mixed || r.mixed.Load() {
+		r.uploaders.noteUntagged(e.cfg.Now().UnixMilli(), e.cfg.State().Cluster().GetBucketClaim())
+	}
+	r.mixed.Store(mixed)
+	r.uploaders.save()
+}
+
 // fetch merges the other members' records, and forgets deleted tenants.
 func (e *Exchange) fetch(ctx context.Context, nowMs int64) {
-	responses, _ := e.call.DoSome(ctx, nowMs, func(node string) bool { return node != e.cfg.Members.Self() })
+	known := e.cfg.Record.uploaders
+	lists, _ := e.pull.DoSome(ctx, known.list().digest(), e.isOther)
+	for _, l := range lists {
+		known.merge(l.Body)
+	}
+	responses, _ := e.call.DoSome(ctx, nowMs, e.isOther)
+	untagged := slices.ContainsFunc(responses, func(r fanout.Response[facts]) bool { return !r.Body.Tagged })
+	e.noteReleases(untagged || health.HasOlderRelease(e.cfg.State(), e.cfg.Health(), state.SharedOutages))
 	e.cfg.Record.update(func(f *facts) {
 		for _, response := range responses {
 			f.merge(response.Body)
@@ -123,12 +175,13 @@ func (f *facts) merge(other facts) {
 	f.Outages = slices.Compact(common)
 }
 
-// forgetEmptyOutages removes the outages in which the cluster created no block. Otherwise they would apply to each
-// block that is later compacted from sources before and after them.
+// forgetEmptyOutages removes the outages in which the cluster created no block without a tag. Otherwise they would
+// apply to each block that is later compacted from sources before and after them.
 func (f *facts) forgetEmptyOutages(listed *catalogue.Catalogue) {
 	f.Outages = slices.DeleteFunc(f.Outages, func(outage ring.Period) bool {
+		isUntagged := func(u catalogue.Uploader) bool { return u.Tag == 0 && u.Period().Touches(outage) }
 		isOfOutage := func(b catalogue.Block) bool {
-			return !b.Imported && (b.Owner != 0 || b.Replica == listed.Cluster) && creationOf(&b).Touches(outage)
+			return !b.Imported && (b.Owner != 0 || b.Replica == listed.Cluster) && b.AnyUploader(isUntagged)
 		}
 		for _, losses := range listed.Losses {
 			if slices.ContainsFunc(losses, func(l catalogue.Loss) bool { return isOfOutage(l.Block) }) {

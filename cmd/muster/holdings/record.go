@@ -6,11 +6,15 @@ import (
 	"log/slog"
 	"maps"
 	"math"
+	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/oklog/ulid/v2"
+
+	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/tsdb"
@@ -22,12 +26,14 @@ type facts struct {
 	// Running is the time at which the node last started or stopped.
 	Running int64         `json:"running,omitempty"`
 	Outages []ring.Period `json:"outages,omitempty"`
+	// Tagged is true if the node's IDs name their uploader. Release 0.7.0 removes the field.
+	Tagged bool `json:"tagged,omitempty"`
 	// Expired holds the exclusive end of the expired blocks, by tenant key.
 	Expired map[string]int64 `json:"expired,omitempty"`
 }
 
 func (f *facts) equal(o *facts) bool {
-	return f.Running == o.Running && slices.Equal(f.Outages, o.Outages) && maps.Equal(f.Expired, o.Expired)
+	return f.Running == o.Running && f.Tagged == o.Tagged && slices.Equal(f.Outages, o.Outages) && maps.Equal(f.Expired, o.Expired)
 }
 
 // Record is one node's knowledge of the samples that the members lack. It is safe for concurrent use.
@@ -37,14 +43,18 @@ type Record struct {
 	lastUpload int64
 	started    atomic.Bool
 	facts      atomic.Pointer[facts] // replaced, never modified
+	uploaders  *uploaders
+	mixed      atomic.Bool // whether a member ran a release without tags at the last exchange
 
 	saving  sync.Mutex
 	unsaved bool
 }
 
-// Open reads the record in a file, which need not exist. The time of the node's last upload may be zero.
+// Open reads the record in a file and in uploaders.json beside it, which need not exist.
+// The time of the node's last upload may be zero.
 func Open(path string, lastUpload time.Time, log *slog.Logger) *Record {
 	r := &Record{path: path, log: log, lastUpload: lastUpload.UnixMilli()}
+	r.uploaders = openUploaders(filepath.Join(filepath.Dir(path), "uploaders.json"), log)
 	saved := &facts{}
 	if err := durable.ReadJSON(path, saved); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		log.Warn("invalid record of held samples, queries may read more blocks from the bucket", "file", path, "err", err)
@@ -60,7 +70,7 @@ func (r *Record) update(change func(*facts)) {
 	r.saving.Lock()
 	defer r.saving.Unlock()
 	old := r.facts.Load()
-	next := &facts{Running: old.Running, Outages: slices.Clone(old.Outages), Expired: map[string]int64{}}
+	next := &facts{Running: old.Running, Tagged: old.Tagged, Outages: slices.Clone(old.Outages), Expired: map[string]int64{}}
 	maps.Copy(next.Expired, old.Expired)
 	change(next)
 	if !r.unsaved && next.equal(old) {
@@ -75,13 +85,19 @@ func (r *Record) update(change func(*facts)) {
 }
 
 // Start records the outage that ends now. Call it once the cluster time is known, and before the first upload.
-func (r *Record) Start(now time.Time) {
+// The claim on the bucket may be nil.
+func (r *Record) Start(now time.Time, claim *clusterpb.BucketClaim) {
 	r.update(func(f *facts) {
 		last := f.Running
 		f.Running = now.UnixMilli()
 		if r.lastUpload <= f.Running { // otherwise a clock was wrong
 			last = max(last, r.lastUpload)
 		}
+		if !f.Tagged && last > 0 {
+			r.uploaders.noteUntagged(min(last, f.Running), claim)
+			r.uploaders.save()
+		}
+		f.Tagged = true
 		if last+1 < f.Running {
 			f.Outages = append(f.Outages, ring.Period{Begin: last + 1, End: f.Running - 1})
 		}
@@ -113,10 +129,26 @@ func (r *Record) ExpiredBefore(key tsdb.Key) int64 {
 	return math.MinInt64
 }
 
+// NewID implements ship.Config.NewID.
+func (r *Record) NewID(now time.Time) ulid.ULID { return r.uploaders.newID(now) }
+
 // Missed implements history.Holdings.
 func (r *Record) Missed(b *catalogue.Block) bool {
-	return slices.ContainsFunc(r.facts.Load().Outages, creationOf(b).Touches)
+	return b.AnyUploader(func(u catalogue.Uploader) bool {
+		if u.Tag == 0 {
+			return r.missedUntagged(u.Period())
+		}
+		return !r.uploaders.has(u)
+	})
 }
 
-// creationOf returns the period in which a block's sources were created.
-func creationOf(b *catalogue.Block) ring.Period { return ring.Period{Begin: b.FirstMs, End: b.LastMs} }
+// missedUntagged is Missed for the sources without a tag that were created in a period.
+func (r *Record) missedUntagged(created ring.Period) bool {
+	hasEnded := r.facts.Load().Tagged && !r.mixed.Load()
+	own := r.uploaders.untaggedPeriod()
+	return created.Begin < own.Begin || (hasEnded && created.End > own.End) || r.inOutage(created)
+}
+
+func (r *Record) inOutage(p ring.Period) bool {
+	return slices.ContainsFunc(r.facts.Load().Outages, p.Touches)
+}

@@ -18,6 +18,7 @@ func (n *Node) newHoldingsExchange() *holdings.Exchange {
 		Record:    n.holdings,
 		Members:   n.members,
 		State:     n.Cluster.State,
+		Health:    n.Cluster.Health,
 		Catalogue: n.trustedCatalogue,
 		Now:       n.now,
 		Timing:    n.cfg.Timing,

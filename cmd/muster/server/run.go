@@ -158,7 +158,7 @@ func (n *Node) awaitLeader(ctx context.Context) {
 		_, err := n.Cluster.Barrier(ctx)
 		if err == nil {
 			if n.holdings != nil {
-				n.holdings.Start(n.now())
+				n.holdings.Start(n.now(), n.Cluster.State().Cluster().GetBucketClaim())
 			}
 			n.StateConfirmed.Store(true)
 			tenantdata.RemoveDeleted(n.TSDB, n.Cluster.State, n.log)
