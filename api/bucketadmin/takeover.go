@@ -15,7 +15,7 @@ import (
 func (h *handlers) checkClaim(ctx context.Context, access claim.Access) error {
 	err := h.Claim.Check(ctx, access)
 	if claim.IsRefusal(err) {
-		return admin.Conflict(err.Error(), "see `muster cluster status`; after a real recovery, `muster bucket take-over` ends the wait")
+		return admin.Conflict(err.Error(), "see `muster cluster status`; after a real recovery or upgrade, `muster bucket take-over` ends the wait")
 	}
 	return err
 }

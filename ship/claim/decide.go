@@ -7,7 +7,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship/catalogue"
 )
@@ -35,6 +34,10 @@ type facts struct {
 	// record and listing are nil if the bucket has none.
 	record  *record
 	listing *catalogue.Header
+	// cached is this node's latest catalogue, or nil.
+	cached *catalogue.Header
+	// mixed is true while a member runs release 0.6.0.
+	mixed bool
 }
 
 func lastRecovery(c *clusterpb.Cluster) *clusterpb.LostHistory {
@@ -86,6 +89,9 @@ func (f facts) decide(held *clusterpb.BucketClaim) *clusterpb.BucketClaim {
 	next := proto.CloneOf(held)
 	if held == nil {
 		next = &clusterpb.BucketClaim{Instance: firstInstance(f.cluster), Incarnation: f.cluster.GetIncarnation()}
+		if f.hasRecordOfTrial() && !f.isCopiedFromOldRelease() && !f.hasUnknownRevision() {
+			f.record = nil
+		}
 	}
 	if f.hasForked(next) && f.runningSinceMs != 0 && f.runningSinceMs < f.record.StartedMs {
 		next.Replaces = f.record.String() // an image of this node's disk has started, and yields at the next renewal
@@ -103,11 +109,14 @@ func (f facts) decide(held *clusterpb.BucketClaim) *clusterpb.BucketClaim {
 	switch {
 	case f.record != nil && !f.record.belongsTo(next):
 		f.observe(next, f.record.String())
-	case f.listing != nil && f.listing.Instance != next.GetInstance() && suspect:
-		f.observe(next, listingPrefix+state.TimeText(f.listing.ListedMs))
+	case isProvisional(next) && listingText(f.upgrade().ListedMs) > next.GetReplaces():
+		f.observe(next, listingText(f.upgrade().ListedMs))
+	case !isProvisional(next) && f.listing != nil && f.listing.Instance != next.GetInstance() && suspect:
+		f.observe(next, listingText(f.listing.ListedMs))
 	case f.record != nil:
 		next.Other = nil
 	}
+	f.updateProvisional(next, held == nil)
 	if other := next.GetOther(); other != nil && !other.GetAlive() {
 		if other.GetSeenMs() > f.now+time.Minute.Milliseconds() { // a clock was wrong
 			other.SeenMs = f.now

@@ -156,13 +156,14 @@ func (k *Keeper) renew(ctx context.Context, r *reading, next *clusterpb.BucketCl
 	}
 	if writes {
 		renewal := record{
-			Instance:  next.GetInstance(),
-			Counter:   next.GetCounter(),
-			Nonce:     next.GetNonce(),
-			Node:      k.cfg.Node,
-			Address:   k.cfg.Address,
-			StartedMs: k.startedMs,
-			RenewedMs: k.cfg.Cluster.Time().UnixMilli(),
+			Instance:    next.GetInstance(),
+			Counter:     next.GetCounter(),
+			Nonce:       next.GetNonce(),
+			Node:        k.cfg.Node,
+			Address:     k.cfg.Address,
+			StartedMs:   k.startedMs,
+			RenewedMs:   k.cfg.Cluster.Time().UnixMilli(),
+			Provisional: isProvisional(next),
 		}
 		if err := renewal.write(ctx, k.cfg.Bucket, k.cfg.Cluster.State().Cluster().GetId(), r.record); err != nil {
 			return fmt.Errorf("write the claim on the bucket: %w", err)
@@ -197,6 +198,9 @@ func (k *Keeper) TakeOver(ctx context.Context, command *clusterpb.Command, dryRu
 			return r.claim.GetOther(), k.Doubt()
 		}
 		next := proto.CloneOf(r.claim)
+		if isProvisional(next) {
+			next.Replaces = ""
+		}
 		endWait(next)
 		next.ResumedMs = 0
 		next.TakenMs = max(k.cfg.Cluster.Time().UnixMilli(), cmp.Or(r.record, &record{}).Instance)
@@ -241,7 +245,7 @@ func (k *Keeper) readBucket(ctx context.Context, c *clusterpb.Cluster, last *rea
 		return nil, err
 	}
 	f := facts{record: r.record}
-	if r.record == nil || (watchesListing(c.GetBucketClaim()) && r.record.belongsTo(c.GetBucketClaim())) {
+	if r.record == nil || c.GetBucketClaim() == nil || (watchesListing(c.GetBucketClaim()) && r.record.belongsTo(c.GetBucketClaim())) {
 		f.listing, err = k.cfg.Catalogue.StoredHeader(ctx)
 		if err != nil {
 			return nil, err
@@ -269,6 +273,10 @@ func (k *Keeper) decide(r *reading, f facts, last *reading) {
 	f.now = k.cfg.Cluster.Time().UnixMilli()
 	f.cluster = st.Cluster()
 	f.revision = st.Revision()
+	f.mixed = health.HasOlderRelease(st, k.cfg.Cluster.Health(), state.BucketClaims)
+	if cached := k.cfg.Catalogue.Latest(); cached != nil {
+		f.cached = &cached.Header
+	}
 	if len(st.Members()) == 1 && st.Member(k.cfg.Node) != nil {
 		f.directory = k.cfg.Directory
 		f.savedMs = k.cfg.Catalogue.SavedMs()
@@ -281,10 +289,13 @@ func (k *Keeper) decide(r *reading, f facts, last *reading) {
 	}
 	r.held = st.Cluster().GetBucketClaim()
 	base := r.held
-	if proto.Equal(r.held, last.held) && (last.claim.GetOther() != nil || last.claim.GetReplaces() != "") {
+	// Until a provisional claim is committed, a new catalogue of release 0.6.0 may be a member's.
+	replaces := last.claim.GetReplaces() != "" && !isProvisional(last.claim)
+	if proto.Equal(r.held, last.held) && (last.claim.GetOther() != nil || replaces) {
 		base = last.claim // not committed yet, as before cluster version 8
 	}
 	r.claim = f.decide(base)
+	r.upgradeWaitEnd = f.upgradeWaitEnd(r.claim)
 }
 
 // memberAhead returns a live member that has read a higher counter in a bucket with the same ID, or "".

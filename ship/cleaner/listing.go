@@ -73,7 +73,10 @@ func (p *Cleaner) list(ctx context.Context, now time.Time, imported string) erro
 	if p.cfg.Claim != nil {
 		h.Instance = p.cfg.Claim.Instance()
 	}
-	h.Copies = cmp.Or(latest, &catalogue.Catalogue{}).Copies
+	if latest != nil {
+		h.Copies = latest.Copies
+		h.Upgrade = latest.UpgradeAt(h.ListedMs)
+	}
 	inventory.Resume(latest)
 	inventory.Header = h
 	inventory.Marker = p.cfg.Marker
