@@ -24,6 +24,10 @@ type Audit struct {
 	Former *catalogue.Catalogue
 	// Members holds the reports by node. The report of a member that has not responded is nil.
 	Members map[string]*UploadReport
+	// LostOnNodes holds the losses of samples on the nodes that are not accepted yet.
+	LostOnNodes []*clusterpb.AcceptedLoss
+	// BucketID identifies the listed bucket.
+	BucketID string
 	// Locations is health.BucketLocations from before the reports.
 	Locations string
 	// AllClusters is true if queries also read the blocks of other clusters.
@@ -47,11 +51,16 @@ type tenantAudit struct {
 	tenant    *clusterpb.Tenant
 	blocks    []catalogue.Block // part of listed
 	metas     map[ulid.ULID]catalogue.Meta
+
+	expected   map[ulid.ULID]catalogue.Block // the blocks that were known before the listing
+	faulty     map[ulid.ULID]bool            // the missing and damaged blocks
+	leftBehind []catalogue.LeftBehind
 }
 
 // run completes a catalogue that is not published yet. The inventory needs its Marker and Uploads.
 func (a *Audit) run(ctx context.Context, n *Inventory, c *catalogue.Catalogue) error {
 	c.Losses = map[string][]catalogue.Loss{}
+	c.LeftBehind = map[string][]catalogue.LeftBehind{}
 	c.Locations = a.checkedLocations()
 	c.Heard = map[string]int64{}
 	for node, heardMs := range cmp.Or(a.Former, c).Heard { // a former member may rejoin after a restore
@@ -89,6 +98,9 @@ func (a *Audit) run(ctx context.Context, n *Inventory, c *catalogue.Catalogue) e
 		losses, err := one.findLosses(ctx, uploads[t.GetId()])
 		mu.Lock()
 		defer mu.Unlock()
+		if len(one.leftBehind) > 0 {
+			c.LeftBehind[t.GetId()] = one.leftBehind
+		}
 		if len(losses) > 0 {
 			c.Losses[t.GetId()] = losses
 		}

@@ -168,7 +168,7 @@ func (i *identity) recognize(ctx context.Context, known knownBucket) (string, er
 	if err != nil {
 		return "", err
 	}
-	return id, i.ledger.clear()
+	return id, i.ledger.leave(known.ID)
 }
 
 // checkUsed returns an error if this node has uploaded blocks, but the bucket has neither blocks

@@ -43,6 +43,7 @@ type Ledger struct {
 	mu      sync.Mutex
 	entries map[blockKey]Entry
 	newest  time.Time // time of the most recent upload
+	former  []formerBucket
 
 	doubted atomic.Bool   // true until the configured bucket is confirmed to hold the uploaded blocks
 	held    atomic.Bool   // true while the retention must wait; see Config.Catalogue
@@ -99,6 +100,9 @@ func OpenLedger(dir string) (*Ledger, error) {
 	l := &Ledger{path: filepath.Join(dir, ledgerFile), entries: map[blockKey]Entry{}}
 	if err := l.load(); err != nil {
 		return nil, fmt.Errorf("open ledger %s: %w", l.path, err)
+	}
+	if durable.ReadJSON(l.formerPath(), &l.former) != nil {
+		l.former = nil // the audit then expects all uploads in any bucket
 	}
 	return l, nil
 }

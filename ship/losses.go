@@ -3,13 +3,11 @@ package ship
 import (
 	"cmp"
 	"context"
-	"math"
 	"slices"
 	"time"
 
 	"github.com/oklog/ulid/v2"
 
-	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/recheck"
 )
@@ -19,8 +17,6 @@ const (
 	maxAcceptedLosses = 256
 	// expiredLossMs is the retention of the record of an expired loss. It equals the lifetime of a marked block.
 	expiredLossMs = int64(48 * time.Hour / time.Millisecond)
-	// reuploadMarginMs is the maximum time from the start of a replacing upload to the detection of the loss.
-	reuploadMarginMs = int64(time.Hour / time.Millisecond)
 )
 
 // findLosses returns the tenant's missing and damaged blocks whose samples no other blocks have. uploads holds the
@@ -30,10 +26,16 @@ func (a *tenantAudit) findLosses(ctx context.Context, uploads []catalogue.Block)
 	for _, l := range a.Former.LossesOf(a.tenant.GetId()) {
 		former[l.ID] = l
 	}
-	for _, l := range slices.Concat(a.missing(uploads), a.damaged(ctx, former)) {
+	found := slices.Concat(a.missing(uploads), a.damaged(ctx, former))
+	a.faulty = map[ulid.ULID]bool{}
+	for _, l := range found {
+		a.faulty[l.ID] = true
+	}
+	for _, l := range found {
 		was, known := former[l.ID]
 		l.NoticedMs = min(cmp.Or(was.NoticedMs, a.listed.ListedMs), a.listed.ListedMs)
 		l.FinalMs = was.FinalMs
+		l.OnNodes = was.OnNodes
 		if !a.isWanted(&l.Block) {
 			l.ExpiredMs = cmp.Or(was.ExpiredMs, a.listed.ListedMs)
 			if !known || a.listed.ListedMs > l.ExpiredMs+expiredLossMs {
@@ -63,24 +65,21 @@ func (a *tenantAudit) counts(b *catalogue.Block) bool {
 
 // missing returns the expected blocks that the listing lacks.
 func (a *tenantAudit) missing(uploads []catalogue.Block) (found []catalogue.Loss) {
-	gone := map[ulid.ULID]catalogue.Block{}
-	expect := func(b catalogue.Block) {
-		_, known := a.inventory.blocks[b.ID]
-		if !known && !a.inventory.listed[b.ID].unreadable {
-			gone[b.ID] = b
-		}
-	}
-	for _, b := range uploads {
-		expect(b)
+	a.expected = map[ulid.ULID]catalogue.Block{}
+	for _, b := range slices.Concat(uploads, a.resumeLeftBehind()) {
+		a.expected[b.ID] = b
 	}
 	for _, l := range a.Former.LossesOf(a.tenant.GetId()) {
-		expect(l.Block)
+		a.expected[l.ID] = l.Block
 	}
 	for _, b := range a.Former.Of(a.tenant.GetId()) {
-		expect(b)
+		a.expected[b.ID] = b
 	}
-	for _, b := range gone {
-		if a.counts(&b) {
+	for id, b := range a.expected {
+		if _, known := a.inventory.blocks[id]; known || a.inventory.listed[id].unreadable {
+			continue
+		}
+		if a.counts(&b) && !b.FormerBuckets(a.listed.ListedMs).Has(a.BucketID) {
 			found = append(found, catalogue.Loss{Block: b})
 		}
 	}
@@ -155,8 +154,14 @@ func (a *tenantAudit) settle(ctx context.Context, l *catalogue.Loss) (over bool,
 	if !a.inventory.listed[l.ID].hasMeta {
 		over, err = a.hasSourcesOf(ctx, &l.Block)
 	}
-	if !over && final {
-		over = a.isUploadedAgain(l, fromNodes)
+	if !over && !fromNodes {
+		over = a.isImportedAgain(l)
+	} else if !over && final {
+		l.OnNodes = (l.FinalMs == 0 || l.OnNodes) && a.wasOnNodes(l) // the nodes forget their gaps with the retention
+		over = a.isUploadedAgain(l)
+		if over && l.Damage == "" {
+			a.leaveBehind(&l.Block)
+		}
 	}
 	switch {
 	case err != nil:
@@ -179,90 +184,6 @@ func (a *tenantAudit) retire(ctx context.Context, l *catalogue.Loss) bool {
 	}
 	a.listed.Find(l.Tenant, l.ID).Marked = true
 	return true
-}
-
-// hasSourcesOf reports whether a larger block, or several smaller blocks, have the sources of a block without
-// meta.json. Of a compacted block's sources, the catalogue has only the number, a digest, and the first and last time.
-func (a *tenantAudit) hasSourcesOf(ctx context.Context, b *catalogue.Block) (bool, error) {
-	replaced, err := a.hasReplacement(ctx, b, func(outer catalogue.Meta) bool {
-		if !b.Compacted {
-			return outer.Has(b.ID)
-		}
-		hasTime := func(ms int64) bool {
-			return slices.ContainsFunc(outer.SourceIDs, func(id ulid.ULID) bool { return int64(id.Time()) == ms })
-		}
-		return (outer.Sources >= b.Sources || outer.Digest == b.Digest) && hasTime(b.FirstMs) && hasTime(b.LastMs)
-	})
-	if err != nil || replaced || !b.Compacted {
-		return replaced, err
-	}
-	var sources []ulid.ULID
-	for i := range a.blocks {
-		part := &a.blocks[i]
-		if part.ID == b.ID || part.Marked || part.Imported != b.Imported || !mayReplace(b, part) || !a.counts(part) || a.listed.IsCopy(part.Author) {
-			continue
-		}
-		m, err := a.sourcesOf(ctx, part)
-		if err != nil {
-			return false, err
-		}
-		sources = append(sources, m.SourceIDs...)
-	}
-	return len(sources) > 0 && catalogue.DigestOf(sortedIDs(sources)) == b.Digest, nil
-}
-
-// isUploadedAgain reports whether later uploads or imports of a lost block's time have its samples. Of overlapping
-// blocks, only the largest counts.
-func (a *tenantAudit) isUploadedAgain(l *catalogue.Loss, fromNodes bool) bool {
-	var later, counted []catalogue.Block
-	for _, b := range a.blocks {
-		isNew := !b.Compacted && b.FirstMs > l.LastMs && b.UploadedMs >= l.NoticedMs-reuploadMarginMs
-		isKept := !b.Marked || fromNodes // a compaction may already have merged the new blocks
-		if isNew && isKept && b.Owner == a.tenant.GetIncarnation() && b.Imported != fromNodes && b.Period().Touches(l.Period()) {
-			later = append(later, b)
-		}
-	}
-	slices.SortFunc(later, func(x, y catalogue.Block) int { return cmp.Compare(y.Samples, x.Samples) })
-	var samples uint64
-	span := ring.Period{Begin: math.MaxInt64, End: math.MinInt64}
-	for _, b := range later {
-		if !slices.ContainsFunc(counted, func(o catalogue.Block) bool { return o.Form == b.Form && o.Period().Touches(b.Period()) }) {
-			counted = append(counted, b)
-			samples += b.Samples
-			span = ring.Period{Begin: min(span.Begin, b.MinTime), End: max(span.End, b.MaxTime-1)}
-		}
-	}
-	equal := samples == l.Samples && span == l.Period()
-	switch {
-	case samples == 0:
-		return false
-	case !fromNodes: // an import may have any samples
-		return equal && l.Damage == "" && slices.ContainsFunc(counted, func(b catalogue.Block) bool { return b.UploadedMs >= l.NoticedMs })
-	case equal:
-		return true
-	}
-	filtered := slices.ContainsFunc(DeletionsOf(a.tenant), func(d Deletion) bool { return d.isFinalFor(&l.Block) })
-	return a.wasOnNodes(l) && (samples >= l.Samples || filtered)
-}
-
-// wasOnNodes reports whether the members had all samples of a block when its loss was noticed.
-func (a *tenantAudit) wasOnNodes(l *catalogue.Loss) bool {
-	for _, r := range a.Members {
-		if r == nil || slices.Contains(r.Lacks, l.ID) {
-			return false
-		}
-	}
-	for _, lost := range a.State.Cluster().GetAcceptedLosses() {
-		ofTenant := lost.GetTenant() == "" || lost.GetTenant() == l.Tenant
-		laterThanUpload := max(lost.GetNoticedMs(), lost.GetEndMs()) >= l.FirstMs
-		if ofTenant && laterThanUpload && l.Period().Touches(ring.Period{Begin: lost.GetBeginMs(), End: lost.GetEndMs()}) {
-			return false
-		}
-	}
-	if l.WasYoung() {
-		return a.tenant.GetDrops().GetEarlyMs() < l.FirstMs || a.tenant.GetDrops().GetBeforeMs() <= l.MinTime
-	}
-	return a.State.ExpiredBefore(a.tenant, l.NoticedMs) <= l.MinTime
 }
 
 // joinOldest bounds the accepted losses of a bucket whose blocks a lifecycle rule deletes. The losses are sorted by time.

@@ -16,6 +16,7 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/storage"
 
+	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/exported"
@@ -83,6 +84,8 @@ type HeldBlock struct {
 	Lost    bool      `json:"lost,omitempty"`    // see Entry.Lost
 	// Longer is true if the block extends beyond the window.
 	Longer bool `json:"longer,omitempty"`
+	// AlsoIn lists the former buckets to which the block was shipped.
+	AlsoIn catalogue.Buckets `json:"also_in,omitempty"`
 }
 
 // Notice reports to a node that the bucket has all samples of some of its blocks within a window.
@@ -157,7 +160,8 @@ func (s *Shipper) Holding(w Window) Holding {
 		}
 		listed[shipped]++
 		lost := waits && !e.isFirstUpload()
-		held := HeldBlock{b.ULID, b.Stats.NumSamples, chunkBytes(b), shipped, blockdir.Fetched.Is(b.BlockMeta), lost, !w.contains(partOf(b))}
+		alsoIn := s.cfg.Ledger.alsoIn(b.ULID, out.Bucket)
+		held := HeldBlock{b.ULID, b.Stats.NumSamples, chunkBytes(b), shipped, blockdir.Fetched.Is(b.BlockMeta), lost, !w.contains(partOf(b)), alsoIn}
 		if held.Longer && !shipped {
 			out.Partial = append(out.Partial, held)
 		} else {

@@ -27,7 +27,8 @@ type Meta struct {
 	promtsdb.BlockMeta
 	Thanos Thanos `json:"thanos"`
 	// Author is catalogue.Block.Author.
-	Author int64 `json:"muster_instance,omitempty"`
+	Author  int64             `json:"muster_instance,omitempty"`
+	Content catalogue.Content `json:"muster_content,omitzero"`
 }
 
 // Thanos is the `thanos` section of meta.json. As in Thanos Receive, the version is omitted, which
@@ -122,6 +123,7 @@ func (m Meta) encode() ([]byte, error) {
 // request of an earlier attempt arrives late.
 func sameBlock(a, b Meta) (bool, error) {
 	a.Thanos.UploadTime, b.Thanos.UploadTime = time.Time{}, time.Time{}
+	a.Content = b.Content // the attempts may have had different inputs with the same samples
 	x, err := a.encode()
 	if err != nil {
 		return false, err

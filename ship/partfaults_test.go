@@ -148,7 +148,7 @@ func TestTheAuditRecognizesTheUploadOfAdjacentLostWindows(t *testing.T) {
 			blocks: c.listing(t),
 		}
 		for _, l := range losses {
-			require.True(t, audit.isUploadedAgain(&l, true), "the loss stays, although the bucket has all samples")
+			require.True(t, audit.isUploadedAgain(&l), "the loss stays, although the bucket has all samples")
 		}
 	})
 }

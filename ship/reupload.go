@@ -8,7 +8,9 @@ import (
 	"github.com/oklog/ulid/v2"
 
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
+	"github.com/muster-metrics/muster/tsdb/erase"
 )
 
 // A node returns its shipped blocks to waiting if the catalogue has a loss in their time. The ledger records that
@@ -32,6 +34,8 @@ type UploadReport struct {
 	Busy      []string `json:"busy,omitempty"`
 	// Lacks lists the losses whose samples the nodes lack because of a restore or a wrong clock.
 	Lacks []ulid.ULID `json:"lacks,omitempty"`
+	// Erased holds, for each loss, the numbers of samples of its time that the node has erased for later deletions.
+	Erased map[ulid.ULID][]erase.Count `json:"erased,omitempty"`
 	// Damaged holds the errors of the blocks in which the node has found damage. Release 0.7.0 does not confirm it first.
 	Damaged map[ulid.ULID]string `json:"damaged,omitempty"`
 }
@@ -78,6 +82,7 @@ func (s *Shipper) Report(heardMs int64) *UploadReport {
 		return out
 	}
 	out.AppliedMs = applied.ListedMs
+	out.Erased = s.erasedOf(applied)
 	for _, losses := range applied.Losses {
 		for _, l := range losses {
 			if s.cfg.Lacks(&l) {
@@ -93,6 +98,28 @@ func (s *Shipper) Report(heardMs int64) *UploadReport {
 		}
 	}
 	return out
+}
+
+// erasedOf returns UploadReport.Erased.
+func (s *Shipper) erasedOf(c *catalogue.Catalogue) map[ulid.ULID][]erase.Count {
+	if s.cfg.Erased == nil {
+		return nil
+	}
+	erased := map[ulid.ULID][]erase.Count{}
+	for tenant, losses := range c.Losses {
+		counts := map[uint64][]tsdb.ErasedCount{}
+		for _, l := range losses {
+			if _, read := counts[l.Owner]; !read {
+				counts[l.Owner] = s.cfg.Erased(tsdb.Key{Tenant: tenant, Incarnation: l.Owner})
+			}
+			for _, n := range counts[l.Owner] {
+				if n.Final > l.Filtered && n.MinTime < l.MaxTime && l.MinTime <= n.MaxTime {
+					erased[l.ID] = append(erased[l.ID], n.Count)
+				}
+			}
+		}
+	}
+	return erased
 }
 
 // Expect records a block that this node has uploaded, so that it is missed even if no listing ever has it.

@@ -121,9 +121,8 @@ func (t *tenantRewriter) rewrite(ctx context.Context, inputs []*download, procee
 	if err != nil {
 		return nil, err
 	}
-	m.Author = t.of.Instance
-	if own := (catalogue.Header{Instance: t.of.Instance, Copies: t.of.Copies}); own.IsCopy(inputs[0].Author) {
-		m.Author = inputs[0].Author // an erasure does not make a copy's block trustworthy
+	if err := t.describeOutput(ctx, &m, dir, inputs); err != nil {
+		return nil, err
 	}
 	ids, src := []ulid.ULID{m.ULID}, t.of.Target.Source()
 	if err := t.restoreRecords(ctx, inputs, m.Compaction.Sources); err != nil {

@@ -69,6 +69,8 @@ type Config struct {
 	Damaged   func() map[ulid.ULID]string
 	// Lacks selects UploadReport.Lacks. It is required with Catalogue.
 	Lacks func(*catalogue.Loss) bool
+	// Erased is tsdb.DB.ErasedCounts. It may be nil.
+	Erased func(tsdb.Key) []tsdb.ErasedCount
 	// Every is the interval between scans for new blocks. Default 30s.
 	Every time.Duration
 	// Drain is how long running uploads may continue after Run's context has ended. Default

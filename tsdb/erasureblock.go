@@ -132,6 +132,9 @@ func (j *Erasure) eraseBlock(ctx context.Context, id ulid.ULID, folder blockFold
 			return err
 		}
 	}
+	if err := j.countErased(ctx, dir); err != nil {
+		return err
+	}
 	t.archive.awaitOpening()
 	defer t.d.cfg.rewriteStep()
 	return t.files.expireArchived(func(b blockSpan) bool { return b.id == id })

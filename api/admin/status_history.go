@@ -84,7 +84,7 @@ func (o *Status) addBlockFaults(st *state.State, healths []*clusterpb.Health) {
 	add(o.problem, alarmBucketClaim, takeOverSteps, s.GetMarkedByCopy(),
 		"a copy of this cluster has marked %s for deletion, such as %s; the nodes ignore these marks, but Thanos follows them: stop the copy, and take over to remove them")
 	add(o.warn, alarmLostBlocks, log, s.GetWrittenByCopy(),
-		"a copy of this cluster has written %s from other blocks, such as %s, possibly without series that it has deleted: move them out of the bucket, and back if the status then reports a loss")
+		"a copy of this cluster has written %s from other blocks, such as %s, possibly without series that it has deleted: the bucket still has all inputs of that block, so take over if necessary, and move it out of the bucket")
 	if s.GetBadRecord() != "" {
 		o.warn(alarmLostBlocks, log, "some blocks in the bucket are not compacted: %s", s.GetBadRecord())
 	}

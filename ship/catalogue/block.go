@@ -61,7 +61,8 @@ type Block struct {
 	Orphaned bool `json:"orphaned,omitzero"`
 	// UnwantedMs is the time at which a full bucket first kept the block from being marked, or 0.
 	UnwantedMs int64 `json:"unwanted_ms,omitzero"`
-	// Author is the instance of the cluster that wrote the block from other blocks, or 0.
+	// Author is the instance of the cluster that last removed deleted samples from the block or its inputs, or 0.
+	// Release 0.7.0 sets it in every rewrite.
 	Author int64 `json:"author,omitzero"`
 	// Samples and Files are the numbers in meta.json, which does not count as a file. Digest is the result of DigestOf.
 	Samples uint64 `json:"samples,omitzero"`
@@ -77,6 +78,7 @@ type Block struct {
 	Form exported.Form `json:"form,omitzero"`
 	// ExactNames is true if Form is exported.Marked. Release 0.5.0 has only this field.
 	ExactNames bool `json:"exact_names,omitzero"`
+	Content
 }
 
 // Mark describes a deletion mark.
@@ -159,6 +161,8 @@ type Labels struct {
 type Meta struct {
 	Block
 	SourceIDs []ulid.ULID
+	// Ancestors holds the compacted blocks that meta.json names as direct or indirect inputs.
+	Ancestors []ulid.ULID
 	// otherLabels is the result of Cache.OtherLabels.
 	otherLabels []string
 }
@@ -198,9 +202,13 @@ func ParseMeta(text []byte, id ulid.ULID, names Labels) (Meta, error) {
 		ULID             ulid.ULID
 		MinTime, MaxTime int64
 		Stats            struct{ NumSamples uint64 }
-		Author           int64 `json:"muster_instance"`
-		Compaction       struct{ Sources []ulid.ULID }
-		Thanos           struct {
+		Author           int64   `json:"muster_instance"`
+		Content          Content `json:"muster_content"`
+		Compaction       struct {
+			Sources []ulid.ULID
+			Parents []struct{ ULID ulid.ULID }
+		}
+		Thanos struct {
 			Labels     map[string]string
 			Downsample struct{ Resolution int64 }
 			Source     string
@@ -212,6 +220,15 @@ func ParseMeta(text []byte, id ulid.ULID, names Labels) (Meta, error) {
 	}
 	if json.Unmarshal(text, &m) != nil || m.ULID != id {
 		return Meta{}, fmt.Errorf("read block %s: %w", id, ErrBadMeta)
+	}
+	var ancestors []ulid.ULID
+	for _, source := range m.Compaction.Sources {
+		if IsRewriteID(source) {
+			ancestors = append(ancestors, source)
+		}
+	}
+	for _, parent := range m.Compaction.Parents {
+		ancestors = append(ancestors, parent.ULID)
 	}
 	sources, t := slices.DeleteFunc(m.Compaction.Sources, IsRewriteID), m.Thanos
 	slices.SortFunc(sources, ulid.ULID.Compare)
@@ -225,7 +242,7 @@ func ParseMeta(text []byte, id ulid.ULID, names Labels) (Meta, error) {
 		UploadedMs: cmp.Or(max(t.UploadTime.UnixMilli(), 0), int64(id.Time())),
 		Sources:    max(len(m.Compaction.Sources), 1), FirstMs: int64(sources[0].Time()), LastMs: int64(sources[len(sources)-1].Time()),
 		Compacted: len(sources) > 1 || sources[0] != id, External: t.Source != "receive" && t.Source != "compactor",
-		Form: form, ExactNames: form == exported.Marked,
+		Form: form, ExactNames: form == exported.Marked, Content: m.Content,
 		Author: m.Author, Samples: m.Stats.NumSamples, Digest: DigestOf(sources),
 	}
 	if b.Compacted {
@@ -237,5 +254,5 @@ func ParseMeta(text []byte, id ulid.ULID, names Labels) (Meta, error) {
 			b.Files++
 		}
 	}
-	return Meta{b, sources, names.others(t.Labels)}, nil
+	return Meta{b, sources, ancestors, names.others(t.Labels)}, nil
 }

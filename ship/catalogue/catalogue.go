@@ -44,6 +44,8 @@ type Header struct {
 	BadRecord string `json:"bad_record,omitzero"`
 	// Losses holds the missing and damaged blocks of each tenant.
 	Losses map[string][]Loss `json:"losses,omitempty"`
+	// LeftBehind holds each tenant's blocks in former buckets.
+	LeftBehind map[string][]LeftBehind `json:"left_behind,omitempty"`
 	// Heard holds, for each member, the time by its clock before which the listings have checked its uploads.
 	Heard map[string]int64 `json:"heard,omitempty"`
 	// Locations is health.BucketLocations at the last listing that checked all uploads of all members, or else at the
@@ -98,6 +100,8 @@ type Loss struct {
 	// samples that they still had, or 0.
 	NoticedMs int64 `json:"noticed_ms"`
 	FinalMs   int64 `json:"final_ms,omitzero"`
+	// OnNodes is true if no listing from FinalMs on has found that the members lacked samples of the block's time.
+	OnNodes bool `json:"on_nodes,omitzero"`
 }
 
 // IsAccepted reports whether an operator has accepted the loss.

@@ -129,6 +129,7 @@ func (p *Cleaner) newAudit(ctx context.Context, st *state.State, former *catalog
 		members = p.cfg.Reports(ctx, heard)
 	}
 	return &ship.Audit{
+		LostOnNodes: health.CoverageOf(st, p.cfg.Cluster.Health(), now.UnixMilli()).Losses(),
 		State:       st,
 		Former:      former,
 		Members:     members,

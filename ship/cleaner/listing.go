@@ -85,6 +85,9 @@ func (p *Cleaner) list(ctx context.Context, now time.Time, imported string) erro
 	if err := inventory.List(ctx); err != nil {
 		return err
 	}
+	if monitored, ok := inventory.Bucket.(*ship.MonitoredBucket); ok && audit != nil {
+		audit.BucketID = monitored.ID() // the listing has confirmed it
+	}
 	inventory.Audit = audit
 	p.causes = causes
 	p.listedAt, p.revision, p.counted = now, h.Revision, false

@@ -53,6 +53,7 @@ type group struct {
 	stream   uint64
 	imported bool
 	form     exported.Form
+	alsoIn   catalogue.Buckets
 }
 
 // Planner plans the compaction of one tenant.
@@ -82,7 +83,7 @@ func (p Planner) Plan(c *catalogue.Catalogue) []Job {
 		// A block that precedes its cover cannot be marked, so the two are merged.
 		switch replacement := c.ReplacementOf(b); {
 		case replacement == nil && !b.NoCompact:
-			g := group{b.Stream, b.Imported, b.Form}
+			g := group{b.Stream, b.Imported, b.Form, b.FormerBuckets(p.NowMs)}
 			groups[g] = append(groups[g], *b)
 		case replacement != nil && replacement.Owner == b.Owner:
 			superseded[replacement] = append(superseded[replacement], *b)

@@ -25,13 +25,14 @@ func (s *summary) addFaults(st *state.State, c *catalogue.Catalogue) {
 			count(&s.Damaged, id.String())
 		}
 	}
+	isTrusted := func(b *catalogue.Block) bool { return b.IsLive() && !c.IsCopy(b.Author) }
 	for i := range c.Blocks {
 		switch b := &c.Blocks[i]; {
 		case b.Orphaned:
 			count(&s.Orphaned, describe(b))
 		case c.IsCopy(b.Mark.Author):
 			count(&s.MarkedByCopy, describe(b))
-		case c.IsCopy(b.Author) && !b.Marked && b.Replica == c.Cluster:
+		case c.IsCopy(b.Author) && !b.Marked && b.Replica == c.Cluster && hasInputs(c, b, isTrusted):
 			count(&s.WrittenByCopy, describe(b))
 		}
 	}
@@ -46,7 +47,8 @@ func (s *summary) addLoss(st *state.State, c *catalogue.Catalogue, l *catalogue.
 	text := describe(&l.Block) + " is missing"
 	if l.Damage != "" {
 		text = describe(&l.Block) + " is damaged (" + l.Damage + ")"
-		if slices.ContainsFunc(c.Of(l.Tenant), func(b catalogue.Block) bool { return b.Mark.Replacement == l.ID && b.Mark.Reason == catalogue.Merged }) {
+		isInput := func(b *catalogue.Block) bool { return b.Mark.Replacement == l.ID && b.Mark.Reason == catalogue.Merged }
+		if hasInputs(c, &l.Block, isInput) {
 			text += ", and its inputs return if you delete it"
 		}
 	}
@@ -61,6 +63,25 @@ func (s *summary) addLoss(st *state.State, c *catalogue.Catalogue, l *catalogue.
 			s.LostTenants = append(s.LostTenants, l.Tenant)
 		}
 	}
+}
+
+// hasInputs reports whether the undamaged blocks that match keep have exactly the sources of a block. Only then may the
+// status advise removing it.
+func hasInputs(c *catalogue.Catalogue, out *catalogue.Block, keep func(*catalogue.Block) bool) bool {
+	var digest uint64
+	blocks := c.Of(out.Tenant)
+	for i := range blocks {
+		b := &blocks[i]
+		inTime := out.MinTime <= b.MinTime && b.MaxTime <= out.MaxTime
+		inSources := out.FirstMs <= b.FirstMs && b.LastMs <= out.LastMs
+		if !inTime || !inSources || b.Stream != out.Stream || b.Resolution > 0 || !keep(b) {
+			continue
+		}
+		if !slices.ContainsFunc(c.LossesOf(b.Tenant), func(l catalogue.Loss) bool { return l.ID == b.ID }) {
+			digest += b.Digest
+		}
+	}
+	return digest != 0 && digest == out.Digest
 }
 
 func describe(b *catalogue.Block) string {

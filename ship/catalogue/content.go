@@ -1,0 +1,60 @@
+package catalogue
+
+import (
+	"slices"
+	"strings"
+	"time"
+)
+
+// Content holds the facts about a block's samples that its writer records in meta.json. They are absent from imports,
+// and from the blocks of Thanos and of releases up to 0.7.0.
+type Content struct {
+	// Fingerprint is the sum of a hash of each sample's series and timestamp.
+	Fingerprint uint64 `json:"fingerprint,string,omitzero"`
+	// Filtered is the revision up to which the block has no samples of final deletions.
+	Filtered uint64 `json:"filtered,omitzero"`
+	// Again is true if the nodes have uploaded the samples because of a loss, or of a change of the bucket.
+	Again bool `json:"again,omitzero"`
+	// AlsoIn lists the other buckets to which the nodes had uploaded all the samples before.
+	AlsoIn Buckets `json:"also_in,omitzero"`
+}
+
+// ReturnMs is the time within which a cluster can return to a former bucket without missing its repeated uploads.
+const ReturnMs = int64(14 * 24 * time.Hour / time.Millisecond)
+
+// FormerBuckets returns AlsoIn until ReturnMs has passed.
+func (b *Block) FormerBuckets(nowMs int64) Buckets {
+	if nowMs-b.FirstMs > ReturnMs {
+		return ""
+	}
+	return b.AlsoIn
+}
+
+// LeftBehind is a block of a former bucket whose samples the nodes have uploaded to the current bucket. After a return,
+// it is expected instead of those uploads.
+type LeftBehind struct {
+	Block
+	In      Buckets `json:"in"`
+	SinceMs int64   `json:"since_ms"`
+}
+
+// Buckets is a comparable set of bucket IDs, sorted and separated by spaces.
+type Buckets string
+
+func (s Buckets) ids() []string { return strings.Fields(string(s)) }
+
+// Has reports whether the set has an ID.
+func (s Buckets) Has(id string) bool { return slices.Contains(s.ids(), id) }
+
+// Union returns the IDs that are in either set.
+func (s Buckets) Union(other Buckets) Buckets {
+	ids := slices.Concat(s.ids(), other.ids())
+	slices.Sort(ids)
+	return Buckets(strings.Join(slices.Compact(ids), " "))
+}
+
+// Intersect returns the IDs that are in both sets.
+func (s Buckets) Intersect(other Buckets) Buckets {
+	ids := slices.DeleteFunc(s.ids(), func(id string) bool { return !other.Has(id) })
+	return Buckets(strings.Join(ids, " "))
+}

@@ -1,0 +1,99 @@
+package ship
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+	"github.com/prometheus/prometheus/tsdb/chunks"
+
+	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
+	"github.com/muster-metrics/muster/tsdb/pace"
+)
+
+// fingerprintOf returns catalogue.Content.Fingerprint of the block in dir. It calls progress for each series.
+func fingerprintOf(ctx context.Context, dir string, progress func()) (sum uint64, _ error) {
+	block, err := blockdir.Open(dir)
+	if err != nil {
+		return 0, err
+	}
+	defer block.Close()
+	var throttle pace.Throttle
+	var metas chunks.Iterator
+	var samples chunkenc.Iterator
+	all := block.AllSeries(ctx)
+	for ctx.Err() == nil && all.Next() {
+		throttle.Wait()
+		progress()
+		series := labels.StableHash(all.At().Labels())
+		for metas = all.At().Iterator(metas); metas.Next(); {
+			samples = metas.At().Chunk.Iterator(samples)
+			for samples.Next() != chunkenc.ValNone {
+				sum += hashSample(series, samples.AtT())
+			}
+		}
+		if err := metas.Err(); err != nil {
+			return 0, err
+		}
+	}
+	return sum, cmp.Or(ctx.Err(), all.Err())
+}
+
+// hashSample is part of the bucket's format. It uses the constants of SplitMix64.
+func hashSample(series uint64, t int64) uint64 {
+	h := series + uint64(t)*0x9e3779b97f4a7c15
+	h = (h ^ (h >> 30)) * 0xbf58476d1ce4e5b9
+	h = (h ^ (h >> 27)) * 0x94d049bb133111eb
+	return h ^ (h >> 31)
+}
+
+// contentOfUpload describes the block in dir, which a job has built from the inputs.
+func (s *Shipper) contentOfUpload(ctx context.Context, dir string, j job, inputs []input) (c catalogue.Content, err error) {
+	for _, r := range j.filter.records {
+		c.Filtered = max(c.Filtered, r.Final)
+	}
+	for i, in := range slices.DeleteFunc(slices.Clone(inputs), func(in input) bool { return in.voteOnly }) {
+		if i == 0 {
+			c.AlsoIn = in.AlsoIn
+		}
+		c.AlsoIn = c.AlsoIn.Intersect(in.AlsoIn)
+		c.Again = c.Again || in.Lost || (in.AlsoIn != "" && !in.Shipped)
+	}
+	c.Fingerprint, err = fingerprintOf(ctx, dir, func() { s.progress.Add(1) })
+	return c, err
+}
+
+// describeOutput sets the Content and Author of a rewrite, whose files are in dir.
+func (t *tenantRewriter) describeOutput(ctx context.Context, m *Meta, dir string, inputs []*download) (err error) {
+	c := catalogue.Content{Filtered: t.of.Deletions.LastFinal(), Again: true, AlsoIn: inputs[0].meta.Content.AlsoIn}
+	var samples uint64
+	allKnown := true
+	for _, in := range inputs {
+		from := in.meta.Content
+		samples += in.meta.Stats.NumSamples
+		allKnown = allKnown && from.Fingerprint != 0
+		c.Fingerprint += from.Fingerprint
+		c.Filtered = max(c.Filtered, from.Filtered)
+		c.Again = c.Again && from.Again
+		c.AlsoIn = c.AlsoIn.Intersect(from.AlsoIn)
+		m.Author = max(m.Author, in.Author)
+	}
+	shrunk := m.Stats.NumSamples != samples
+	hasDeleted := func(in *download) bool {
+		found, err := in.filter.search(ctx, in.dir, true)
+		return err != nil || len(found.samples) > 0
+	}
+	own := catalogue.Header{Instance: t.of.Instance, Copies: t.of.Copies}
+	// An erasure does not make a copy's block trustworthy.
+	if shrunk && !own.IsCopy(m.Author) && slices.ContainsFunc(inputs, hasDeleted) {
+		m.Author = t.of.Instance
+	}
+	if shrunk || !allKnown {
+		c.Fingerprint, err = fingerprintOf(ctx, dir, func() {})
+	}
+	m.Content = c
+	return err
+}
