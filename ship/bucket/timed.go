@@ -75,7 +75,9 @@ func (b *Timed) Delete(ctx context.Context, name string) error {
 	if err := b.guard(ctx, name, true); err != nil {
 		return err
 	}
-	return b.withLimit(ctx, b.Limit, func(ctx context.Context, _ func()) error { return b.Bucket.Delete(ctx, name) })
+	return b.withLimit(ctx, b.Limit, func(ctx context.Context, _ func()) error {
+		return retryThrottled(ctx, func() error { return b.Bucket.Delete(ctx, name) })
+	})
 }
 
 // Exists implements objstore.Bucket.

@@ -38,7 +38,7 @@ func (b *Timed) Upload(ctx context.Context, name string, r io.Reader, opts ...ob
 				pace.Progress(ctx)
 			})
 		}
-		err := b.Bucket.Upload(ctx, name, r, opts...)
+		err := b.put(ctx, name, r, opts)
 		if err != nil && b.IsObjNotFoundErr(err) {
 			// Do not wrap the error: a missing bucket must not be mistaken for a missing object.
 			return fmt.Errorf("the bucket was not found: %s", err.Error())
