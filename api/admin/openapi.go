@@ -25,25 +25,34 @@ func (a *api) openAPIDocument(w http.ResponseWriter, _ *http.Request) {
 	_, _ = w.Write(openAPI)
 }
 
-// documentedParameters maps each route pattern to its parameters in the OpenAPI document. Header
-// names end in a colon, such as "If-Match:".
-var documentedParameters = sync.OnceValue(func() map[string][]string {
+// routeParameters lists the parameters of a route.
+type routeParameters struct {
+	names  []string // header names end in a colon, such as "If-Match:"
+	arrays []string // the names that may repeat
+}
+
+// documentedParameters maps each route pattern to its parameters in the OpenAPI document.
+var documentedParameters = sync.OnceValue(func() map[string]routeParameters {
 	type parameter struct {
 		Ref      string `json:"$ref"`
 		Name, In string
+		Schema   struct{ Type any }
 	}
 	var doc struct {
 		Paths      map[string]map[string]struct{ Parameters []parameter }
 		Components struct{ Parameters map[string]parameter }
 	}
 	must(json.Unmarshal(openAPI, &doc))
-	out := map[string][]string{}
+	out := map[string]routeParameters{}
 	for at, methods := range doc.Paths {
 		for method, op := range methods {
-			names := []string{}
+			var names, arrays []string
 			for _, p := range op.Parameters {
 				if p.Ref != "" {
 					p = doc.Components.Parameters[path.Base(p.Ref)]
+				}
+				if p.Schema.Type == "array" {
+					arrays = append(arrays, p.Name)
 				}
 				switch p.In {
 				case "query":
@@ -52,7 +61,7 @@ var documentedParameters = sync.OnceValue(func() map[string][]string {
 					names = append(names, p.Name+":")
 				}
 			}
-			out[strings.ToUpper(method)+" /api/v1"+at] = names
+			out[strings.ToUpper(method)+" /api/v1"+at] = routeParameters{names, arrays}
 		}
 	}
 	return out
@@ -65,12 +74,13 @@ func checkParameters(pattern string, r *http.Request) error {
 	if err != nil {
 		return bad("query", "invalid URL query: %v", err)
 	}
-	names, known := documentedParameters()[pattern]
+	route, known := documentedParameters()[pattern]
+	names := route.names
 	for name, values := range q {
 		switch {
 		case known && !slices.Contains(names, name):
 			return bad(shorten(name), "unknown query parameter %q; %s has %s", shorten(name), pattern, queryNames(names))
-		case len(values) > 1 && name != matchParameter:
+		case len(values) > 1 && !slices.Contains(route.arrays, name):
 			return bad(shorten(name), "%s is given %d times", shorten(name), len(values))
 		}
 	}

@@ -27,7 +27,7 @@ import (
 // FormType is the media type of a body with the parameters of a deletion.
 const FormType = "application/x-www-form-urlencoded"
 
-// matchParameter is the only parameter of the API that may be repeated.
+// matchParameter names the selectors of a deletion.
 const matchParameter = "match[]"
 
 // withFormInURL returns a copy of the request whose URL also has the parameters of the body. Any web
