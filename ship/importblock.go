@@ -2,6 +2,7 @@ package ship
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -43,6 +44,9 @@ type ImportBlock struct {
 	Deleted deleted.Set
 	// Present is a result of Importer.Present. Send omits the parts that it lists.
 	Present map[string][2]int64
+	// Undoable is a result of Importer.Undoable.
+	Undoable map[string]uint64
+	Options  ImportOptions
 	// Thin, if not nil, removes samples from the original series.
 	Thin Thinner
 
@@ -56,6 +60,10 @@ type ImportBlock struct {
 	seriesKey   string               // "" for all series
 	splitKey    string               // "" if no series loses its split label
 }
+
+// ImportOptions holds an import's selectors and time limits as the user typed them, or "". They are part of the key of
+// a block from which they remove nothing, so that the import shares no block with a wider one, and outlasts its undo.
+type ImportOptions struct{ Series, Times string }
 
 // A Thinner removes samples that the tenant gets from elsewhere. That source may be removed later, so a thinned block
 // gets another key, and never counts as imported.
@@ -92,24 +100,35 @@ func FindImports(dir string, to ImportTarget, given map[string]string) (found []
 
 // key identifies the block, or with a suffix one of its parts.
 func (b ImportBlock) key(suffix string) string {
-	sum := sha256.Sum256(fmt.Appendf(nil, "%s %q %d %s %q%s", b.target.Cluster, b.target.Tenant, b.target.Incarnation, b.ULID, b.Added.Map(), b.splitKey+b.seriesKey+b.rangeKey+suffix))
+	part := b.splitKey + cmp.Or(b.seriesKey, b.Options.Series) + cmp.Or(b.rangeKey, b.Options.Times)
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s %q %d %s %q%s", b.target.Cluster, b.target.Tenant, b.target.Incarnation, b.ULID, b.Added.Map(), part+suffix))
 	return hex.EncodeToString(sum[:importKeyBytes])
 }
 
-// IsIn reports whether a result of Importer.Present has the block, within its limits or whole, and with the selected
-// series or all.
-func (b ImportBlock) IsIn(present map[string][2]int64) bool {
-	allTimes := b
+// IsIn reports whether KeyIn finds the block.
+func (b ImportBlock) IsIn(present map[string][2]int64) bool { return b.KeyIn(present) != "" }
+
+// KeyIn returns the key under which a result of Importer.Present has the block's samples, or "". An import of more
+// times or series counts only if it can no longer be undone.
+func (b ImportBlock) KeyIn(present map[string][2]int64) string {
+	plain := b
+	plain.Options = ImportOptions{}
+	allTimes := plain
 	allTimes.rangeKey = ""
-	allSeries := b
+	allSeries := plain
 	allSeries.seriesKey = ""
 	whole := allSeries
 	whole.rangeKey = ""
 	former := whole
 	former.Added = b.formerAdded
-	return slices.ContainsFunc([]ImportBlock{b, allTimes, allSeries, whole, former}, func(b ImportBlock) bool {
-		return b.hasKey(present, b.key("")) && !b.hasLostPart(present)
-	})
+	for _, other := range []ImportBlock{b, plain, allTimes, allSeries, whole, former} {
+		key := other.key("")
+		counts := key == b.key("") || b.Undoable[key] == 0
+		if counts && other.hasKey(present, key) && !other.hasLostPart(present) {
+			return key
+		}
+	}
+	return ""
 }
 
 // hasKey also compares times, because keys are short.

@@ -61,6 +61,10 @@ type importHeader struct {
 // An import key follows the time in a ULID, and leaves room for catalogue.WithForm.
 const importKeyOffset, importKeyBytes = 6, 6
 
+func importKeyOf(id ulid.ULID) string {
+	return hex.EncodeToString(id[importKeyOffset:][:importKeyBytes])
+}
+
 // maxImportHeaderBytes fits the names of 10,000 chunk files, or 5 TiB.
 const maxImportHeaderBytes = 1 << 20
 
@@ -106,10 +110,9 @@ func (im *Importer) Present(ctx context.Context, c *catalogue.Catalogue, tenant 
 	if err != nil || len(known.imported) == 0 {
 		return found, err
 	}
-	keyOf := func(id ulid.ULID) string { return hex.EncodeToString(id[importKeyOffset:][:importKeyBytes]) }
 	for id := range known.imported {
 		if known.areUndone(id) || known.isRestorable(id, current) {
-			found[keyOf(id)] = [2]int64{}
+			found[importKeyOf(id)] = [2]int64{}
 			delete(known.imported, id)
 		}
 	}
@@ -117,7 +120,7 @@ func (im *Importer) Present(ctx context.Context, c *catalogue.Catalogue, tenant 
 	return found, im.eachImported(ctx, raw, c.Labels, func(m catalogue.Meta) {
 		for _, id := range m.SourceIDs {
 			if known.imported[id] {
-				found[keyOf(id)] = [2]int64{m.MinTime, m.MaxTime}
+				found[importKeyOf(id)] = [2]int64{m.MinTime, m.MaxTime}
 			}
 		}
 	})

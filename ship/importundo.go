@@ -123,6 +123,22 @@ func (im *Importer) Imports(ctx context.Context, c *catalogue.Catalogue, of Impo
 	return slices.SortedFunc(maps.Values(byNumber), func(a, b *Import) int { return cmp.Compare(a.Number, b.Number) }), err
 }
 
+// Undoable maps the keys of a tenant's imported blocks to the number of their import, if that can still be undone. It
+// may return ErrRelist.
+func (im *Importer) Undoable(ctx context.Context, c *catalogue.Catalogue, of ImportTarget) (map[string]uint64, error) {
+	all, err := im.Imports(ctx, c, of)
+	numbers := map[string]uint64{}
+	for _, one := range all {
+		if one.State != ImportUndoable {
+			continue
+		}
+		for _, id := range one.sources {
+			numbers[importKeyOf(id)] = one.Number
+		}
+	}
+	return numbers, err
+}
+
 // eachImported calls visit, one call at a time, for the unmarked blocks that may have an imported source.
 func (im *Importer) eachImported(ctx context.Context, blocks []catalogue.Block, names catalogue.Labels, visit func(catalogue.Meta)) error {
 	var mu sync.Mutex

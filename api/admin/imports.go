@@ -22,6 +22,8 @@ type ImportListing struct {
 	ExpiredMs int64 `json:"expired_ms"`
 	// Present is the result of ship.Importer.Present.
 	Present map[string][2]int64 `json:"present"`
+	// UndoableKeys is the result of ship.Importer.Undoable.
+	UndoableKeys map[string]uint64 `json:"undoable_keys,omitempty"`
 	// Deletions are at least as recent as Target.
 	Deletions ship.Deletions `json:"deletions,omitempty"`
 	// Undoable is true if the cluster numbers its imports.

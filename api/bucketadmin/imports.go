@@ -88,6 +88,10 @@ func (h *handlers) list(r *http.Request) (any, error) {
 	err = h.relist(ctx, announced, func(latest *catalogue.Catalogue) (err error) {
 		out.ListedMs = latest.ListedMs
 		out.Present, err = h.importer.Present(ctx, latest, id, out.Deletions...)
+		if err != nil {
+			return err
+		}
+		out.UndoableKeys, err = h.importer.Undoable(ctx, latest, out.Target)
 		return err
 	})
 	return out, err

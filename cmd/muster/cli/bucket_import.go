@@ -165,6 +165,7 @@ func (im *importRun) uploadMissing() error {
 		}
 	}
 	im.warnOfUnread()
+	im.warnOfSharedBlocks()
 	if im.DryRun {
 		return nil
 	}
@@ -342,7 +343,7 @@ func (im *importRun) printText() {
 	}
 	im.std.printf("imported %d samples into tenant %s (blocks: %d new, %d already imported, %d skipped)\n", im.Samples, im.Tenant, im.Imported, im.Present, len(im.Skipped))
 	if im.LeftOut > 0 {
-		im.std.printf("left out %d samples, to keep one server of the pair for each series and time\n", im.LeftOut)
+		im.std.printf("left out %d samples, to keep one server of the pair for each series and time; if you undo an earlier import, repeat this one\n", im.LeftOut)
 	}
 	im.printUndo()
 	if im.Queryable && (im.Imported+im.Present > 0 || im.LeftOut > 0) {

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -33,6 +34,17 @@ func (im *importRun) applySettings(blocks []ship.ImportBlock, given map[string]s
 	return err
 }
 
+// options uses the flags' text, so that a command with a relative time can be repeated.
+func (im *importRun) options() (o ship.ImportOptions) {
+	if selectors := matchFlags(im.c); len(selectors) > 0 {
+		o.Series = fmt.Sprintf(" match %q", slices.Sorted(slices.Values(selectors)))
+	}
+	if im.c.IsSet("start") || im.c.IsSet("end") {
+		o.Times = fmt.Sprintf(" start %q end %q", im.c.String("start"), im.c.String("end"))
+	}
+	return o
+}
+
 // choose returns the blocks that the tenant lacks.
 func (im *importRun) choose(dir string, all []ship.ImportBlock, listing admin.ImportListing) (chosen []ship.ImportBlock, _ error) {
 	im.Skipped = map[string]string{}
@@ -41,6 +53,7 @@ func (im *importRun) choose(dir string, all []ship.ImportBlock, listing admin.Im
 	future := 0
 	for _, b := range all {
 		tenant := b.Thanos.Labels[listing.Target.Labels.Tenant]
+		b.Options = im.options()
 		b.Limit(im.times[0], im.times[1])
 		hasFuture := !im.c.IsSet("end") && b.Limit(im.times[0], endOfTomorrow(listing.ListedMs))
 		isOutside := b.Times().Mint > b.Times().Maxt
@@ -91,6 +104,7 @@ func (im *importRun) choose(dir string, all []ship.ImportBlock, listing admin.Im
 
 // setAside records a block that has expired or is already imported, and reports whether it is such a block.
 func (im *importRun) setAside(b ship.ImportBlock, listing admin.ImportListing) bool {
+	b.Undoable = listing.UndoableKeys
 	switch {
 	case listing.ExpiredMs > 0 && b.MaxTime <= listing.ExpiredMs:
 		im.skip(b, "it is older than the tenant's bucket_retention")
@@ -101,6 +115,24 @@ func (im *importRun) setAside(b ship.ImportBlock, listing admin.ImportListing) b
 		return false
 	}
 	return true
+}
+
+// warnOfSharedBlocks names the imports whose undo would remove skipped blocks, unless this run only repeats them.
+func (im *importRun) warnOfSharedBlocks() {
+	skipped := map[uint64]int{}
+	for _, b := range im.present {
+		skipped[b.Undoable[b.KeyIn(im.listing.Present)]]++
+	}
+	total := map[uint64]int{}
+	for _, number := range im.listing.UndoableKeys {
+		total[number]++
+	}
+	for _, number := range slices.Sorted(maps.Keys(total)) {
+		isRepeated := im.Imported == 0 && skipped[number] == total[number]
+		if skipped[number] > 0 && !isRepeated {
+			im.warn(fmt.Sprintf("import %d already has %d of the blocks; if you undo it, repeat this command", number, skipped[number]))
+		}
+	}
 }
 
 func allSkipped(dir string) error {
