@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/storage"
@@ -25,10 +24,6 @@ const (
 	// maxMergeFailures is the number of failed builds of a window after which this node uploads its own
 	// blocks unmerged. A full disk must not stop uploads, because only uploads let retention free it.
 	maxMergeFailures = 3
-
-	// maxTieWindows is the age, in block durations, up to which a window that may have conflicting values
-	// waits for absent members or for disk space.
-	maxTieWindows = 12
 
 	// The chunk files of a merged block are preallocated at a size between these limits.
 	minSegmentBytes, maxSegmentBytes = 64 << 10, 512 << 20
@@ -88,7 +83,7 @@ func (s *Shipper) build(ctx context.Context, state *sourceState, j job) (uploade
 	if lastTry && s.hasLateBlock(inputs) {
 		p.checkSpace = nil // uploaded as it is, the block would hide shipped samples from a Thanos Querier
 	}
-	b, unread, err := s.mergeReadable(ctx, dir, j, inputs, p)
+	b, unread, err := s.mergeVoted(ctx, dir, j, inputs, p)
 	if errors.Is(err, errInputReplaced) {
 		return false, nil // the next scan lists the inputs again
 	}
@@ -118,40 +113,6 @@ func (s *Shipper) build(ctx context.Context, state *sourceState, j job) (uploade
 	return uploaded, errors.Join(unread, s.notify(ctx, j.Window, bucket, b))
 }
 
-var errNoVote = errors.New("too few replicas to check for conflicting values")
-
-// awaitedVoters returns the absent members that the window still waits for, because an upload cannot be
-// undone.
-func (s *Shipper) awaitedVoters(j job) []string {
-	if !s.mayWait(j) {
-		return nil
-	}
-	return slices.Sorted(maps.Keys(j.absent))
-}
-
-// checkVoters returns errNoVote if the awaited members could outvote the inputs, alone or by joining a
-// minority.
-func (s *Shipper) checkVoters(ctx context.Context, dir string, j job, inputs []input) error {
-	absent := s.awaitedVoters(j)
-	if len(absent) > 0 && s.cfg.Members.CanOutvote(j.Window, absent) {
-		return errNoVote
-	}
-	// One vote cannot reverse a majority, and a merge with voteOnly inputs counts absent votes itself.
-	if len(absent) < 2 || slices.ContainsFunc(inputs, func(in input) bool { return in.voteOnly }) {
-		return nil
-	}
-	_, err := s.merge(ctx, dir, j, inputs, pass{dryRun: true})
-	if errors.Is(err, merge.ErrTie) || errors.Is(err, merge.ErrOutvoted) { // the check ends at the first conflict
-		return fmt.Errorf("%w: %w", errNoVote, err)
-	}
-	return err
-}
-
-// mayWait reports whether conflicting values may still delay the window's upload.
-func (s *Shipper) mayWait(j job) bool {
-	return !j.forced && s.cfg.Now().Sub(time.UnixMilli(j.MaxTime)) < maxTieWindows*s.cfg.BlockDuration
-}
-
 func (s *Shipper) setBuilding(state *sourceState, w Window) {
 	s.statesMu.Lock()
 	defer s.statesMu.Unlock()
@@ -167,8 +128,8 @@ func (s *Shipper) hasLateBlock(inputs []input) bool {
 	return slices.ContainsFunc(inputs, func(in input) bool { return in.node == s.cfg.Node && in.Shipped })
 }
 
-// listInputs returns the window's blocks on all members that use the given bucket, and whether another
-// member is building the window. This node's blocks come last, so that the other members verify their
+// listInputs returns the window's blocks on all members, and whether another member is building the window. Members
+// that do not use the given bucket only vote. This node's blocks come last, so that the other members verify their
 // blocks while this node opens its own. It records an absent member in the job.
 func (s *Shipper) listInputs(ctx context.Context, j job, bucket string) (inputs []input, busy, truncated bool) {
 	var others map[string]Holding
@@ -186,15 +147,22 @@ func (s *Shipper) listInputs(ctx context.Context, j job, bucket string) (inputs 
 	}
 	j.absent = map[string]bool{}
 	for _, node := range slices.Sorted(maps.Keys(others)) {
-		switch h := others[node]; h.Bucket {
+		h := others[node]
+		if h.Uncut {
+			j.absent[node] = false
+		}
+		switch h.Bucket {
 		case bucket:
 			busy = busy || h.Building
 			add(node, h)
-			if h.Uncut {
-				j.absent[node] = false
-			}
 		case "":
 			j.absent[node] = true
+		default:
+			for _, b := range slices.Concat(h.Blocks, h.Partial) {
+				b.Lost = false // concerns the other bucket
+				inputs = append(inputs, input{node: node, HeldBlock: b, voteOnly: true})
+			}
+			truncated = truncated || h.Truncated
 		}
 	}
 	add(s.cfg.Node, s.Holding(j.Window))

@@ -47,6 +47,18 @@ var errOtherBucket = errors.New("not the bucket that this node has used")
 type knownBucket struct {
 	ID       string `json:"id"`
 	Location string `json:"location"` // hash of the settings that locate the bucket; see locationOf
+	// SinceMs is when the node began to use the bucket. Releases up to 0.7.0 omit it.
+	SinceMs int64 `json:"since_ms,omitzero"`
+}
+
+// next returns the record for the bucket that the node has found.
+func (k knownBucket) next(id, location string) knownBucket {
+	if id != k.ID {
+		k.SinceMs = time.Now().UnixMilli()
+	}
+	k.ID = id
+	k.Location = location
+	return k
 }
 
 // identity verifies that the configured bucket is still the bucket to which this node has uploaded,
@@ -60,6 +72,7 @@ type identity struct {
 	resolving semaphore
 	confirmed atomic.Value // bucket ID as a string; empty until the marker object has been found
 	listed    atomic.Value // IDs of the markers in the last listing, as a []string
+	sinceMs   atomic.Int64 // see knownBucket
 }
 
 // id returns the bucket's ID, or "" if the bucket's marker object has not been found.
@@ -103,7 +116,7 @@ func (i *identity) resolve(ctx context.Context) error {
 	}
 	id, err := i.recognize(ctx, known)
 	// A new ID is saved before the wait, so that a node that stops meanwhile still knows its bucket.
-	if found := (knownBucket{id, i.location}); err == nil && id != known.ID && i.id() == "" && durable.WriteJSON(file, found) == nil {
+	if found := known.next(id, i.location); err == nil && id != known.ID && i.id() == "" && durable.WriteJSON(file, found) == nil {
 		if known, err = found, awaitOlderMarkers(ctx, id); err == nil {
 			id, err = i.recognize(ctx, known)
 		}
@@ -117,7 +130,9 @@ func (i *identity) resolve(ctx context.Context) error {
 		return err
 	}
 	i.ledger.doubted.Store(false) // allow block deletion even if saving the bucket's ID fails, so that retention can free a full disk
-	if now := (knownBucket{id, i.location}); now != known {
+	now := known.next(id, i.location)
+	i.sinceMs.Store(now.SinceMs)
+	if now != known {
 		if err := durable.WriteJSON(file, now); err != nil {
 			return fmt.Errorf("save the bucket's ID: %w", err)
 		}

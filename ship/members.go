@@ -297,6 +297,9 @@ func (s *Shipper) bucketID() string {
 	if m := s.monitor(); m != nil {
 		return m.ID()
 	}
+	if s.cfg.Bucket == nil {
+		return noBucket
+	}
 	return "unmonitored"
 }
 

@@ -73,6 +73,9 @@ func (b *MonitoredBucket) ID() string {
 	return b.identity.id()
 }
 
+// usedSince returns when this node began to use the bucket. It requires a Shipper.
+func (b *MonitoredBucket) usedSince() time.Time { return time.UnixMilli(b.identity.sinceMs.Load()) }
+
 // Markers returns the IDs that nodes may have used for this bucket before they agreed on one. The
 // caller must not modify the result.
 func (b *MonitoredBucket) Markers() (ids []string) {

@@ -2,7 +2,7 @@
 // them can merge and upload the blocks of all. Package ship describes the protocol.
 //
 // Lists of blocks and notices are exchanged as reports (package fanout), and the blocks' series are
-// streamed by the Read service. A member that runs an older release or has no bucket is left out.
+// streamed by the Read service. A member that runs an older release is left out, and one without a bucket only votes.
 package peers
 
 import (
@@ -66,10 +66,11 @@ func (m *Members) Connect(local *ship.Shipper, group *fanout.Group, reader *read
 	reader.ServeBlocks(local.OpenBlock)
 }
 
-// Abstain lets a node without a bucket respond to builders, so that they do not wait for its blocks.
-func Abstain(group *fanout.Group) {
-	fanout.Handle(group, "ship-holding", func(context.Context, ship.Window) (ship.Holding, error) {
-		return ship.Holding{Bucket: "none"}, nil
+// ServeVotes lets a node without a bucket respond to builders. The voter comes from ship.NewVoter.
+func ServeVotes(voter *ship.Shipper, group *fanout.Group, reader *read.Reader) {
+	reader.ServeBlocks(voter.OpenBlock)
+	fanout.Handle(group, "ship-holding", func(_ context.Context, w ship.Window) (ship.Holding, error) {
+		return voter.Holding(w), nil
 	})
 	fanout.Handle(group, "ship-uploads", func(context.Context, map[string]int64) (*ship.UploadReport, error) {
 		return &ship.UploadReport{AppliedMs: math.MaxInt64}, nil

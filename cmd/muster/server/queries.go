@@ -8,6 +8,7 @@ import (
 	"github.com/muster-metrics/muster/api/usage"
 	"github.com/muster-metrics/muster/cluster/fanout"
 	"github.com/muster-metrics/muster/cluster/read"
+	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/peers"
 	"github.com/muster-metrics/muster/tsdb/budget"
 )
@@ -42,7 +43,8 @@ func (n *Node) newQueries() {
 		n.holdingsExchange = n.newHoldingsExchange()
 		n.shipMembers.Connect(n.Shipper, n.members, n.reader, n.Door.Dial, n.Cluster.State)
 	} else {
-		peers.Abstain(n.members)
+		voter := ship.NewVoter(ship.Config{Sources: n.shippedTenants, Check: blockCheck(n.TSDB), AwaitsCut: n.TSDB.Usage().AwaitsCut})
+		peers.ServeVotes(voter, n.members, n.reader)
 	}
 	n.prom = prom.New(prom.Config{
 		Self:          n.cfg.Name,
