@@ -51,6 +51,15 @@ func (t *tenantRewriter) newDownload(b catalogue.Block) *download {
 
 func (d *download) remove() { _ = os.RemoveAll(d.dir) }
 
+// fetchedBytes returns the size of the index and chunk files that are on the disk.
+func (d *download) fetchedBytes() int64 {
+	bytes := chunkBytes(blockdir.Block{Dir: d.dir})
+	if info, err := os.Stat(filepath.Join(d.dir, indexName)); err == nil {
+		bytes += info.Size()
+	}
+	return bytes
+}
+
 func (d *download) fetch(ctx context.Context, name string) error {
 	to := filepath.Join(d.dir, name)
 	if _, err := os.Stat(to); err == nil {
@@ -98,7 +107,7 @@ func (d *download) fetchAll(ctx context.Context) error {
 	if err := d.fetchIndex(ctx); err != nil {
 		return err
 	}
-	if err := d.limits.ensureSpace(ctx, d.Bytes); err != nil {
+	if err := d.limits.ensureSpace(ctx, d.Bytes-d.fetchedBytes()); err != nil {
 		return err
 	}
 	var names []string

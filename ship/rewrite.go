@@ -193,13 +193,22 @@ func (t *tenantRewriter) merge(ctx context.Context, inputs []*download, dir stri
 			return merge.Result{}, err
 		}
 		defer block.Close()
-		size += block.Size()
+		size += chunkBytes(blockdir.Block{Dir: in.dir})
 		series = append(series, merge.Input{Series: block.AllSeries(ctx), Samples: in.meta.Stats.NumSamples})
+	}
+	segmentBytes := min(size+minSegmentBytes, maxSegmentBytes)
+	progress := func(bytes int64) error {
+		if segmentBytes < maxSegmentBytes { // no further chunk file follows the preallocated one
+			bytes -= segmentBytes
+		}
+		return t.Limits.ensureSpace(ctx, bytes)
+	}
+	if err := t.Limits.ensureSpace(ctx, segmentBytes); err != nil {
+		return merge.Result{}, err
 	}
 	out, err := merge.Write(ctx, dir, inputs[0].ID, series, merge.Options{
 		Merge: dedup.MergeGreatest, Deleted: inputs[0].filter.times,
-		SegmentBytes: min(size+minSegmentBytes, maxSegmentBytes),
-		Progress:     func(bytes int64) error { return t.Limits.ensureSpace(ctx, bytes) },
+		SegmentBytes: segmentBytes, Progress: progress,
 	})
 	var unread *merge.InputError
 	if errors.As(err, &unread) {

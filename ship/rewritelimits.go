@@ -89,19 +89,34 @@ func (l RewriteLimits) checkObject(ctx context.Context, b objstore.Bucket, name 
 	return l.ensureSpace(ctx, attrs.Size)
 }
 
-// admit returns ErrTooLarge unless the inputs can be merged. It downloads at most their indexes.
+// admit returns ErrTooLarge unless the inputs can be merged. It downloads at most their indexes, and reclaims the
+// rest of the space only after all checks.
 func (l RewriteLimits) admit(ctx context.Context, inputs []*download) error {
 	var size int64
 	for _, in := range inputs {
 		size += in.Bytes
 	}
-	if l.SpareBytes != nil && size > MaxRewriteBytes {
+	if l.SpareBytes == nil {
+		return l.checkHeap(ctx, inputs...)
+	}
+	if size > MaxRewriteBytes {
 		return fmt.Errorf("%w: it has more than %d GiB", ErrTooLarge, MaxRewriteBytes>>30)
 	}
-	if err := l.ensureSpace(ctx, 3*size); err != nil {
+	// missing returns the space for the inputs, the output and its temporary files, less the finished downloads.
+	missing := func() int64 {
+		bytes := 3 * size
+		for _, in := range inputs {
+			bytes -= in.fetchedBytes()
+		}
+		return bytes
+	}
+	if err := checkFits(missing(), l.availableBytes(requiredDivisor)); err != nil {
 		return err
 	}
-	return l.checkHeap(ctx, inputs...)
+	if err := l.checkHeap(ctx, inputs...); err != nil {
+		return err
+	}
+	return l.ensureSpace(ctx, missing())
 }
 
 func (l RewriteLimits) checkHeap(ctx context.Context, inputs ...*download) error {

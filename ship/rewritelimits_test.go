@@ -47,3 +47,13 @@ func TestCompactionSweepAndErasureReclaimTheirSpace(t *testing.T) {
 	require.NoError(t, err)
 	b.requireErased(samples, secretDeletion)
 }
+
+func TestARewriteThatLacksMemoryReclaimsNoSpaceForItsMerge(t *testing.T) {
+	b, _ := pairBeds(t)(t)
+	disk, blocks := &crowdedDisk{blocks: 1 << 30}, b.list().Catalogue().Of("a")
+	c := Compactor{newRewriter(b.bucket, t.TempDir())}
+	c.Limits = disk.limits()
+	c.Limits.HeapBytes = 1
+	require.ErrorIs(t, c.Compact(t.Context(), erasureOf(), blocks), ErrTooLarge)
+	require.Less(t, disk.dropped, blocks[0].Bytes+blocks[1].Bytes)
+}

@@ -74,6 +74,8 @@ type Config struct {
 	MaxBytes int64
 	// TemporaryBytes returns the size of the temporary files of queries on the same disk. It may be nil.
 	TemporaryBytes func() int64
+	// RewriteDir has the temporary files of rewrites in the bucket, on the same disk. It may be "".
+	RewriteDir string
 	// Doubted reports whether the blocks for which Uploaded returns true may be missing from the
 	// bucket. It may be nil.
 	Doubted func() bool

@@ -8,6 +8,18 @@ import (
 // reclaimPolls is how often Reclaim checks for the space, normally once per second. It allows for several drops.
 const reclaimPolls = 30
 
+// rewriteMargin returns the part of the margin between dropping blocks and refusing samples that the files in
+// Config.RewriteDir may use. A small rewrite therefore costs no block.
+func (s Space) rewriteMargin() int64 {
+	if s.d.cfg.RewriteDir == "" {
+		return 0
+	}
+	return max(s.d.cfg.MinFree, 0) / 4
+}
+
+// SpareForRewrite is like Spare, for files in Config.RewriteDir.
+func (s Space) SpareForRewrite() int64 { return s.Spare() + s.rewriteMargin() }
+
 // Reclaimable estimates the bytes of the uploaded blocks and temporary files, from the last measurement.
 func (s Space) Reclaimable() int64 {
 	bytes := s.temporaryBytes()
@@ -20,7 +32,7 @@ func (s Space) Reclaimable() int64 {
 }
 
 // Reclaim adds to the Shortage until the given number of bytes is spare, and waits for the resulting drops. It returns
-// at once if too few blocks may be dropped. The caller must check Spare afterwards.
+// at once if too few blocks may be dropped. The caller must check SpareForRewrite afterwards.
 func (s Space) Reclaim(ctx context.Context, bytes int64) {
 	if !s.d.cfg.Ship || !s.canSpare(bytes) {
 		return
@@ -28,7 +40,7 @@ func (s Space) Reclaim(ctx context.Context, bytes int64) {
 	wanted := bytes + bytes/8 // writes continue meanwhile
 	s.d.reclaiming.Add(wanted)
 	defer s.d.reclaiming.Add(-wanted)
-	for i := 0; i < reclaimPolls && s.Spare() < bytes; i++ {
+	for i := 0; i < reclaimPolls && s.SpareForRewrite() < bytes; i++ {
 		select {
 		case <-ctx.Done():
 			return
@@ -39,7 +51,7 @@ func (s Space) Reclaim(ctx context.Context, bytes int64) {
 
 // canSpare reports whether drops can make the given number of bytes spare.
 func (s Space) canSpare(bytes int64) bool {
-	missing := bytes - s.Spare() - s.temporaryBytes()
+	missing := bytes - s.SpareForRewrite() - s.temporaryBytes()
 	for _, t := range s.d.all() {
 		for _, b := range t.archive.filter(t.mayReclaim) {
 			if missing <= 0 {

@@ -2,6 +2,8 @@ package tsdb
 
 import (
 	"context"
+	"os"
+	"path/filepath"
 	"sync"
 	"testing"
 
@@ -29,4 +31,19 @@ func TestReclaimDropsOnlyTheSettledBlocksThatItNeeds(t *testing.T) {
 	cancel()
 	waiting.Wait()
 	require.Empty(t, space.Plan(false), "the request has ended")
+}
+
+func TestASmallRewriteCostsNoBlock(t *testing.T) {
+	b := newSpaceBed(t, func(c *Config) { c.RewriteDir = t.TempDir() })
+	space := b.Space()
+	b.free -= space.Spare()
+	const margin = 64 << 20
+	require.EqualValues(t, margin, space.SpareForRewrite())
+	file := filepath.Join(b.cfg.RewriteDir, "index")
+	require.NoError(t, os.WriteFile(file, nil, 0o600))
+	for _, c := range []struct{ rewrite, others, missing int64 }{{margin, 0, 0}, {margin + 7, 0, 7}, {100, 5, 5}, {0, 5, 5}} {
+		require.NoError(t, os.Truncate(file, c.rewrite))
+		b.free -= space.Spare() + c.rewrite + c.others
+		require.Equal(t, c.missing, space.Missing())
+	}
 }

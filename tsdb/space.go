@@ -48,7 +48,13 @@ func (s Space) Shortage() (onDisk, overLimit int64) {
 }
 
 // Missing is like the first result of Shortage, but counts temporary files as used.
-func (s Space) Missing() int64 { return max(s.d.reclaiming.Load()-s.Spare(), 0) }
+func (s Space) Missing() int64 {
+	missing := -s.Spare()
+	if missing > 0 && s.d.cfg.RewriteDir != "" {
+		missing -= min(bytesBelow(s.d.cfg.RewriteDir), s.rewriteMargin())
+	}
+	return max(missing, s.d.reclaiming.Load()-s.SpareForRewrite(), 0)
+}
 
 // Spare returns the number of bytes that can be written before the node drops blocks. It may be negative.
 func (s Space) Spare() int64 {

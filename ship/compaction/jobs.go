@@ -106,6 +106,10 @@ func isDivided(job Job, err error) bool {
 func (w *Worker) compact(ctx context.Context, t *tenant, job Job) {
 	began := time.Now()
 	err := w.runJob(ctx, t, job)
+	for errors.Is(err, ship.ErrTooLarge) && job.canHalve() {
+		job.Inputs = job.Inputs[:(len(job.Inputs)+1)/2]
+		err = w.runJob(ctx, t, job)
+	}
 	switch {
 	case ctx.Err() != nil, errors.Is(err, errOutdated):
 	case err == nil, errors.Is(err, ship.ErrRelist):

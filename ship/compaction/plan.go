@@ -38,6 +38,11 @@ type Job struct {
 	DueMs       int64
 }
 
+// canHalve reports whether the job has no smaller windows, but can merge some of its inputs first.
+func (j Job) canHalve() bool {
+	return j.Replacement == nil && !j.Key.isDivisible() && len(j.Inputs) > 2
+}
+
 // Key identifies a job across catalogues.
 type Key struct {
 	group

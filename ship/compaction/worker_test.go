@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -143,5 +144,18 @@ func TestAnErasureIsNotReportedWhileTheBucketSendsPages(t *testing.T) {
 	for _, b.sendsPages = range []bool{true, false} {
 		require.Error(t, b.reportErased(t.Context(), b.erasureOf("a"), ship.Deletion{}))
 		require.Equal(t, !b.sendsPages, confirmed)
+	}
+}
+
+func TestTheSmallestWindowMergesFewerBlocksIfItIsTooLarge(t *testing.T) {
+	for bytes, want := range map[int64]string{150 << 20: "missing (index)", 200 << 20: "it needs 1201 MiB"} {
+		b := newWorkerBed(t)
+		tenant := b.plan()[0]
+		job := Job{Key: Key{width: 8 * hour}, Inputs: slices.Repeat(tenant.next.Inputs, 2)}
+		for i := range job.Inputs {
+			job.Inputs[i].Bytes = bytes
+		}
+		b.compact(t.Context(), tenant, job)
+		require.ErrorContains(t, tenant.failed[job.Key].err, want, "only an admitted job reads the indexes")
 	}
 }

@@ -64,8 +64,8 @@ func (n *Node) newControllers() {
 			Inventory: n.inventory,
 			Now:       n.now,
 		}
-		purge.ScratchDir = n.DataDir.Join("compaction")
-		purge.Limits = ship.RewriteLimits{SpareBytes: n.TSDB.Space().Spare, Reclaimer: n.TSDB.Space(), HeapBytes: n.cfg.MemoryBudget / 8}
+		purge.ScratchDir = n.rewriteDir()
+		purge.Limits = ship.RewriteLimits{SpareBytes: n.TSDB.Space().SpareForRewrite, Reclaimer: n.TSDB.Space(), HeapBytes: n.cfg.MemoryBudget / 8}
 		n.compaction = n.newCompaction(purge.ScratchDir, purge.Limits)
 		purge.MayDelete = n.compaction.MayDelete
 	}
@@ -85,6 +85,8 @@ func (n *Node) newControllers() {
 		n.Reg.MustRegister(n.bucketWatch)
 	}
 }
+
+func (n *Node) rewriteDir() string { return n.DataDir.Join("compaction") }
 
 func (n *Node) newCompaction(dir string, limits ship.RewriteLimits) *compaction.Worker {
 	return compaction.New(compaction.Config{
