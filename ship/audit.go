@@ -81,6 +81,7 @@ func (a *Audit) run(ctx context.Context, n *Inventory, c *catalogue.Catalogue) e
 	for i := range c.Blocks {
 		b := &c.Blocks[i]
 		b.Orphaned = false
+		b.MarkDenied = false
 		if !b.Marked && a.IsUnwanted(b) {
 			b.UnwantedMs = cmp.Or(b.UnwantedMs, c.ListedMs)
 		} else {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"path"
 	"slices"
@@ -103,17 +104,27 @@ func (m marker) withdraw(ctx context.Context, b *catalogue.Block) error {
 		return err
 	}
 	if other.Details == mark.Details {
-		if err := deleteObject(ctx, m.bucket, path.Join(b.ID.String(), noCompactMark)); err != nil {
+		if err := m.deleteMark(ctx, b.ID, noCompactMark); err != nil {
 			return err
 		}
 		b.NoCompact = false
 	}
-	if err := deleteObject(ctx, m.bucket, path.Join(b.ID.String(), deletionMark)); err != nil {
+	if err := m.deleteMark(ctx, b.ID, deletionMark); err != nil {
 		return err
 	}
 	b.Marked = false
 	b.Mark = catalogue.Mark{}
 	return nil
+}
+
+var errMarkDenied = errors.New("no permission to delete the mark")
+
+func (m marker) deleteMark(ctx context.Context, id ulid.ULID, file string) error {
+	err := deleteObject(ctx, m.bucket, path.Join(id.String(), file))
+	if bucket.IsDenied(err) {
+		return fmt.Errorf("%w: %w", errMarkDenied, err)
+	}
+	return err
 }
 
 func (m marker) markNoCompact(ctx context.Context, id ulid.ULID, details string) error {

@@ -7,11 +7,18 @@ import (
 	"io"
 	"os"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
+	"github.com/muster-metrics/muster/scripts/testkit/miniotest"
+	"github.com/muster-metrics/muster/ship/bucket"
+	"github.com/muster-metrics/muster/ship/catalogue"
 )
 
 // policed simulates an S3 bucket whose policy allows only the listed statements.
@@ -22,7 +29,7 @@ type policed struct {
 
 type statement struct {
 	Action   names
-	Resource string
+	Resource names
 }
 
 // names is a JSON policy value that is either a string or a list of strings.
@@ -40,10 +47,11 @@ var errDenied = errors.New("access denied")
 
 func (p *policed) check(action, object string) error {
 	for _, s := range p.statements {
-		resource := strings.TrimPrefix(s.Resource, "arn:aws:s3:::")
-		prefix, open := strings.CutSuffix(resource, "*")
-		asked := path.Join("metrics", object)
-		if slices.Contains(s.Action, action) && (asked == resource || open && strings.HasPrefix(asked, prefix)) {
+		matches := func(resource string) bool {
+			pattern := strings.ReplaceAll(regexp.QuoteMeta(resource), `\*`, ".*")
+			return regexp.MustCompile("^" + pattern + "$").MatchString(path.Join("arn:aws:s3:::metrics", object))
+		}
+		if slices.Contains(s.Action, action) && slices.ContainsFunc(s.Resource, matches) {
 			return nil
 		}
 	}
@@ -97,23 +105,60 @@ func withPolicy(t *testing.T, b objstore.Bucket, file string) *policed {
 	return &policed{b, policy.Statement}
 }
 
-// The S3 policy in docs/examples must allow uploading and recording a block, marking it after its
-// tenant's deletion, identifying the bucket, and test writes.
-func TestTheDocumentedPolicyIsEnough(t *testing.T) {
-	b, p := purging(t)
-	bucket := withDocumentedPolicy(t, b.bucket.Bucket)
-	b.bucket.Bucket = bucket
+// deletesBlocks tells for each policy in docs/examples whether it allows deleting blocks.
+var deletesBlocks = map[string]bool{"s3-policy.json": false, "s3-policy-manage.json": true}
 
-	id := b.upload(t, 0, 0, 1)
-	_, err := p.run(t, Purge{Tenant: "a", Through: 7}, nil)
-	must(t, err)
-	if !b.marked(id) {
-		t.Error("the block is not marked")
+func TestTheDocumentedPolicyIsEnough(t *testing.T) {
+	for file, deletes := range deletesBlocks {
+		t.Run(file, func(t *testing.T) { checkPolicy(t, withPolicy(t, objstore.NewInMemBucket(), file), deletes) })
 	}
-	must(t, b.monitor(t, bucket).Probe(t.Context()))
-	must(t, eachFile(t.Context(), bucket, "muster/probe/", func(name string) { t.Errorf("%s is left behind", name) }))
-	if err := bucket.Delete(t.Context(), id.String()+"/meta.json"); !errors.Is(err, errDenied) {
-		t.Errorf("the policy lets a node delete blocks: %v", err)
+}
+
+func TestMinIOEnforcesTheDocumentedPolicies(t *testing.T) {
+	if !testkit.Integration {
+		t.Skip("runs in make test-all")
+	}
+	server := miniotest.Start(t)
+	for file, deletes := range deletesBlocks {
+		t.Run(file, func(t *testing.T) {
+			policy, err := os.ReadFile("../docs/examples/" + file)
+			require.NoError(t, err)
+			objects, err := bucket.Open([]byte(server.NewBucketWithPolicy(t, string(policy))), nil, nil)
+			require.NoError(t, err)
+			checkPolicy(t, objects, deletes)
+		})
+	}
+}
+
+// checkPolicy uploads and records a block, marks it, withdraws the marks, and makes the test write and the test deletion.
+func checkPolicy(t *testing.T, objects objstore.Bucket, deletes bool) {
+	ctx := t.Context()
+	b, p := purging(t)
+	b.bucket.Bucket = objects
+	writeBlock(t, b.sources[0].Dir, 0, 1)
+	require.Equal(t, 1, b.sync(t))
+	listed := func() catalogue.Block {
+		require.NoError(t, p.Inventory.List(ctx))
+		require.NoError(t, p.Inventory.Count(ctx))
+		return p.Inventory.Catalogue().Blocks[0]
+	}
+	_, err := p.run(t, Purge{Tenant: "a", Through: 7}, nil)
+	require.NoError(t, err)
+	block := listed()
+	require.True(t, block.Marked && block.NoCompact)
+	mark, err := readMark(ctx, objects, block.ID, deletionMark)
+	require.NoError(t, err)
+	block.Mark = mark.entry(p.marker().cluster, 0)
+	require.NoError(t, p.marker().withdraw(ctx, &block))
+	block = listed()
+	require.False(t, block.Marked || block.NoCompact)
+
+	require.NoError(t, b.monitor(t, objects).Probe(ctx))
+	require.Empty(t, namesIn(t, objects, "muster/probe/"))
+	c := Compactor{Rewriter{Bucket: objects}}
+	for _, err := range []error{c.ProbeDeletion(ctx), objects.Delete(ctx, path.Join(block.ID.String(), metaName))} {
+		require.Equal(t, deletes, err == nil, err)
+		require.Equal(t, !deletes, bucket.IsDenied(err), err)
 	}
 }
 

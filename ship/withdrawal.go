@@ -2,6 +2,7 @@ package ship
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/oklog/ulid/v2"
@@ -28,6 +29,7 @@ func (a *tenantAudit) withdrawMarks(ctx context.Context) error {
 				return ctx.Err()
 			}
 			b.Orphaned = b.Marked
+			b.MarkDenied = errors.Is(err, errMarkDenied)
 			a.Log.Warn("failed to withdraw a deletion mark", "tenant", b.Tenant, "block", b.ID.String(), "err", err)
 		}
 	}

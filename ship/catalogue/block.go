@@ -59,6 +59,8 @@ type Block struct {
 	Mark Mark `json:"mark,omitzero"`
 	// Orphaned is true if the block is marked, although no other block has its samples and they have not expired.
 	Orphaned bool `json:"orphaned,omitzero"`
+	// MarkDenied is true if the bucket has refused the withdrawal of the block's marks.
+	MarkDenied bool `json:"mark_denied,omitzero"`
 	// UnwantedMs is the time at which a full bucket first kept the block from being marked, or 0.
 	UnwantedMs int64 `json:"unwanted_ms,omitzero"`
 	// Author is the instance of the cluster that last removed deleted samples from the block or its inputs, or 0.

@@ -29,9 +29,9 @@ func (s *summary) addFaults(st *state.State, c *catalogue.Catalogue) {
 	for i := range c.Blocks {
 		switch b := &c.Blocks[i]; {
 		case b.Orphaned:
-			count(&s.Orphaned, describe(b))
+			count(&s.Orphaned, describeMarked(b))
 		case c.IsCopy(b.Mark.Author):
-			count(&s.MarkedByCopy, describe(b))
+			count(&s.MarkedByCopy, describeMarked(b))
 		case c.IsCopy(b.Author) && !b.Marked && b.Replica == c.Cluster && hasInputs(c, b, isTrusted):
 			count(&s.WrittenByCopy, describe(b))
 		}
@@ -86,6 +86,13 @@ func hasInputs(c *catalogue.Catalogue, out *catalogue.Block, keep func(*catalogu
 
 func describe(b *catalogue.Block) string {
 	return fmt.Sprintf("%s of tenant %s (%s to %s)", b.ID, b.Tenant, state.TimeText(b.MinTime), state.TimeText(b.MaxTime))
+}
+
+func describeMarked(b *catalogue.Block) string {
+	if !b.MarkDenied {
+		return describe(b)
+	}
+	return describe(b) + ", whose marks the nodes withdraw once they have the permission to delete (s3:DeleteObject) */deletion-mark.json and */no-compact-mark.json"
 }
 
 // Damaged returns ship.UploadReport.Damaged.

@@ -186,3 +186,21 @@ func TestAFullBucketIsStillFreed(t *testing.T) {
 		require.NotContains(t, b.alarms(0), "bucket")
 	})
 }
+
+func TestTheStatusNamesThePermissionToWithdrawMarks(t *testing.T) {
+	withHistory(t, 1, func(t *testing.T, b *historyBed) {
+		b.cli(0, "settings", "set", "history=read")
+		b.faults.KeepsBlocks.Store(true)
+		b.importOld(twoMonths)
+		b.cli(0, "tenant", "set", "a", "--bucket-retention", "30d", "--now")
+		b.await("the block is marked", func() bool { return b.marks() == 1 })
+		b.cli(0, "tenant", "set", "a", "--bucket-retention", "300d")
+		b.awaitListing()
+		require.Equal(t, "0 with a warning", b.result(0))
+		require.Regexp(t, `s3:DeleteObject.*deletion-mark.json`, b.alarms(0))
+		b.faults.KeepsBlocks.Store(false)
+		b.awaitListing()
+		require.Equal(t, "2000 complete", b.result(0))
+		require.NotContains(t, b.alarms(0), "mark")
+	})
+}

@@ -14,6 +14,8 @@ import (
 type BucketFaults struct {
 	// Full refuses all writes.
 	Full atomic.Bool
+	// KeepsBlocks refuses deletions outside of muster/.
+	KeepsBlocks atomic.Bool
 	// Archived is the prefix of the objects that can be listed but not read, or nil.
 	Archived atomic.Pointer[string]
 }
@@ -31,6 +33,13 @@ func (b faultyBucket) Upload(ctx context.Context, name string, r io.Reader, opts
 		return errors.New("the bucket is over its quota (QuotaExceeded)")
 	}
 	return b.Bucket.Upload(ctx, name, r, opts...)
+}
+
+func (b faultyBucket) Delete(ctx context.Context, name string) error {
+	if b.faults.KeepsBlocks.Load() && !strings.HasPrefix(name, "muster/") {
+		return errors.New("the policy forbids it (AccessDenied)")
+	}
+	return b.Bucket.Delete(ctx, name)
 }
 
 func (b faultyBucket) Get(ctx context.Context, name string) (io.ReadCloser, error) {

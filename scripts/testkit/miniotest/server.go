@@ -70,6 +70,28 @@ func (s Server) NewBucket(t *testing.T, versioning bool) string {
 	if versioning {
 		require.NoError(t, s.client.EnableVersioning(t.Context(), name))
 	}
-	return fmt.Sprintf("{type: S3, config: {bucket: %q, endpoint: %q, region: %s, insecure: true, access_key: %s, secret_key: %s}}",
-		name, s.client.EndpointURL().Host, region, user, password)
+	return s.config(name, credentials.Value{AccessKeyID: user, SecretAccessKey: password})
+}
+
+// NewBucketWithPolicy is like NewBucket, but its credentials have only the permissions of a policy for a bucket named
+// metrics.
+func (s Server) NewBucketWithPolicy(t *testing.T, policy string) string {
+	t.Helper()
+	name := strings.ToLower(rand.Text())
+	require.NoError(t, s.client.MakeBucket(t.Context(), name, minio.MakeBucketOptions{}))
+	session, err := credentials.NewSTSAssumeRole(s.client.EndpointURL().String(), credentials.STSAssumeRoleOptions{
+		AccessKey: user, SecretKey: password, Location: region, Policy: strings.ReplaceAll(policy, ":::metrics", ":::"+name),
+	})
+	require.NoError(t, err)
+	var keys credentials.Value
+	testkit.Eventually(t, "MinIO issues credentials", func() error {
+		keys, err = session.GetWithContext(s.client.CredContext())
+		return err
+	})
+	return s.config(name, keys)
+}
+
+func (s Server) config(bucket string, keys credentials.Value) string {
+	return fmt.Sprintf("{type: S3, config: {bucket: %q, endpoint: %q, region: %s, insecure: true, access_key: %s, secret_key: %s, session_token: %q}}",
+		bucket, s.client.EndpointURL().Host, region, keys.AccessKeyID, keys.SecretAccessKey, keys.SessionToken)
 }
