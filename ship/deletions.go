@@ -33,7 +33,8 @@ func (d Deletion) isFinalFor(b *catalogue.Block) bool {
 // CheckLosses returns an error if a missing block may return with samples of the deletion.
 func (d Deletion) CheckLosses(st *state.State, losses []catalogue.Loss) error {
 	for _, l := range losses {
-		if l.Damage == "" && l.ExpiredMs == 0 && !l.IsAccepted(st.Cluster()) && (Deletions{d}).mayRemainIn(&l.Block) {
+		settled := l.IsAccepted(st.Cluster()) || l.IsWithdrawn(st.Cluster())
+		if l.Damage == "" && l.ExpiredMs == 0 && !settled && (Deletions{d}).mayRemainIn(&l.Block) {
 			return fmt.Errorf("the missing block %s may have samples of deletion %d: restore the block, or accept its loss", l.ID, d.ID)
 		}
 	}

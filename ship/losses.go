@@ -189,6 +189,9 @@ func (a *tenantAudit) retire(ctx context.Context, l *catalogue.Loss) bool {
 // joinOldest bounds the accepted losses of a bucket whose blocks a lifecycle rule deletes. The losses are sorted by time.
 func (a *tenantAudit) joinOldest(losses []catalogue.Loss) []catalogue.Loss {
 	isJoinable := func(l catalogue.Loss) bool { return l.Damage == "" && l.IsAccepted(a.State.Cluster()) }
+	isWithdrawn := func(l catalogue.Loss) bool { return l.IsWithdrawn(a.State.Cluster()) }
+	withdrawn := slices.DeleteFunc(slices.Clone(losses), func(l catalogue.Loss) bool { return !isWithdrawn(l) })
+	losses = slices.DeleteFunc(losses, isWithdrawn)
 	for len(losses) > maxAcceptedLosses && isJoinable(losses[0]) && isJoinable(losses[1]) {
 		first, second := losses[0], losses[1]
 		// No block can return under the zero ID, so the joined loss stays.
@@ -201,5 +204,5 @@ func (a *tenantAudit) joinOldest(losses []catalogue.Loss) []catalogue.Loss {
 		}
 		losses = losses[1:]
 	}
-	return losses
+	return append(losses, withdrawn...)
 }

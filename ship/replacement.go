@@ -45,7 +45,7 @@ func (p *sweepPass) checkReplaced(ctx context.Context, b *catalogue.Block, mark 
 	case errors.Is(err, catalogue.ErrNoMeta): // the deletion may have begun
 		return confirmAbsent(ctx, p.bucket, b.ID, metaName)
 	case errors.Is(err, catalogue.ErrBadMeta):
-		return fmt.Errorf("its replacement cannot be identified: %w: restore the file, or delete the block", err)
+		return fmt.Errorf("its replacement cannot be identified: %w: restore the file", err)
 	case err != nil:
 		return err
 	}

@@ -186,7 +186,7 @@ func (p *sweepPass) hasDueMark(ctx context.Context, b *catalogue.Block) (bool, e
 		return false, err
 	}
 	if mark.ID != b.ID || mark.DeletionTime <= 0 {
-		return false, fmt.Errorf("its %s is corrupt: delete either the mark or the block", deletionMark)
+		return false, fmt.Errorf("its %s is corrupt: restore or delete the mark", deletionMark)
 	}
 	if due := time.Unix(mark.DeletionTime, 0).Add(p.Delay); p.Now().Before(due) {
 		p.postpone(b.ID, due)

@@ -272,6 +272,7 @@ func TestEveryRouteHasItsRole(t *testing.T) {
 		"GET /api/v1/series-deletions": viewer, "GET /api/v1/tenants/{id}/series-deletions": viewer, "POST /api/v1/tenants/{id}/series-deletions": operator,
 		"POST /api/v1/tenants/{id}/admin/tsdb/delete_series": operator, "PUT /api/v1/tenants/{id}/admin/tsdb/delete_series": operator,
 		"POST /api/v1/tenants/{id}/series-deletions/{deletion}/undo": operator, "POST /api/v1/tenants/{id}/series-deletions/{deletion}/forget": operator,
+		LostBlocksRoute: admin, WithdrawLossRoute: admin,
 		TakeOverRoute: admin, "GET /api/v1/erasures": admin, "POST /api/v1/erasures/{id}": admin,
 
 		"GET /api/v1/rule-groups": viewer, "GET /api/v1/tenants/{id}/rules": viewer, "PUT /api/v1/tenants/{id}/rules": operator,

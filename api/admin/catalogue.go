@@ -94,7 +94,7 @@ func catalogueFaults(healths []*clusterpb.Health, now int64) (faults []gatewayFa
 	s := lister.GetCatalogue().GetSummary()
 	add(gatewayFault{lasting: true}, s.GetUnserved(), "no Store Gateway serves %s, so queries of those times get 503: "+history.UnservedAdvice)
 	add(gatewayFault{minor: true}, s.GetUnloaded(), "no Store Gateway serves the new %s yet, so queries of those times get a warning")
-	add(gatewayFault{}, s.GetDamaged(), "meta.json is corrupt in the bucket's %s: restore the file, or delete the block")
+	add(gatewayFault{}, s.GetDamaged(), "meta.json is corrupt in the bucket's %s: restore the file; without a backup, keep the unreadable block outside the bucket")
 	for _, h := range healths {
 		if text := h.GetReport().GetCatalogue().GetError(); text != "" && alive(h) {
 			cause = "; " + h.GetReport().GetNode() + " cannot write it: " + text

@@ -37,6 +37,8 @@ var bucketRoutes = []string{
 	"POST /api/v1/imports/{id}/runs",
 	UndoImportRoute,
 	TakeOverRoute,
+	LostBlocksRoute,
+	WithdrawLossRoute,
 	"GET /api/v1/erasures",
 	"POST /api/v1/erasures/{id}",
 }

@@ -43,6 +43,8 @@ func TestReportsFitOpenAPI(t *testing.T) {
 		admin.ImportBlockRoute:              admin.ImportedBlock{},
 		"GET /api/v1/imports":               admin.Imports{Imports: []admin.Import{{Import: ship.Import{State: ship.ImportMerged, MergedInto: "x"}, By: "bob"}}},
 		"POST /api/v1/imports/{id}/runs":    admin.StartedImport{},
+		admin.LostBlocksRoute:               admin.LostBlocks{Blocks: []admin.LostBlock{{State: "lost", Damage: "x"}}},
+		admin.WithdrawLossRoute:             admin.LostBlocks{Blocks: []admin.LostBlock{}, DryRun: true},
 		admin.TakeOverRoute:                 admin.TakeOver{Other: "x", OtherAlive: true, DryRun: true},
 		admin.UndoImportRoute:               admin.UndoneImport{},
 		"GET /api/v1/erasures":              admin.Erasures{Tenants: []ship.Erasure{{Instance: 1, Copies: []int64{2}, Target: ship.ImportTarget{LastFinal: 1, BlockForms: true}, Deletions: ship.Deletions{{Selectors: [][]ship.Matcher{{{}}}}}}}},

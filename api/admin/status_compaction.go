@@ -58,7 +58,7 @@ func (o *Status) addCompaction(healths []*clusterpb.Health, now int64) {
 			cause = c.GetDenied()
 		}
 		if kept := c.GetKept(); kept != nil {
-			o.problem(alarmBucketBlocks, readLog(node), "%s keeps blocks that compaction has replaced: %s; restore the replacement's files, or remove both marks from all its inputs and then delete it", node, kept.GetExample())
+			o.problem(alarmBucketBlocks, readLog(node), "%s keeps blocks that compaction has replaced: %s; restore the replacement's files, or remove both marks from its inputs; delete it only if all of them still exist", node, kept.GetExample())
 		}
 		if failed := c.GetFailed(); failed != nil {
 			o.nodeWarning(alarmCompaction, node, readLog(node), "%d of %s's jobs in the bucket failed and will be retried: %s", failed.GetCount(), node, failed.GetExample())

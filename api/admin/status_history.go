@@ -76,7 +76,11 @@ func (o *Status) addBlockFaults(st *state.State, healths []*clusterpb.Health) {
 	add(o.warn, alarmLostBlocks, []Step{{When: "shows the pending uploads", Command: "muster cluster blocks"}}, s.GetRestoring(),
 		"the bucket has lost %s, and waits until all nodes have uploaded the samples that they still have: %s")
 	if lostBlocks(st, healths) != nil {
-		o.warn(alarmLostBlocks, []Step{{When: "if the blocks cannot be restored", Command: acceptLossCommand}},
+		next := []Step{
+			{When: "if the blocks cannot be restored", Command: acceptLossCommand},
+			{When: "lists them; `muster bucket withdraw-loss` ends a false report", Command: "muster bucket losses"},
+		}
+		o.warn(alarmLostBlocks, next,
 			"%s; queries of those times are not complete; if a lifecycle rule deletes old blocks, set a shorter bucket_retention", lostBlocksText(s))
 	}
 	add(o.problem, alarmBucketBlocks, log, s.GetOrphaned(),
@@ -89,7 +93,7 @@ func (o *Status) addBlockFaults(st *state.State, healths []*clusterpb.Health) {
 		o.warn(alarmLostBlocks, log, "some blocks in the bucket are not compacted: %s", s.GetBadRecord())
 	}
 	add(o.warn, alarmLostBlocks, log, s.GetUnreadable(),
-		"the bucket does not return the meta.json of %s, such as %s, so queries of earlier times get a warning: restore the file from its archive class, allow reading it, or move the block away")
+		"the bucket does not return the meta.json of %s, such as %s, so queries of earlier times get a warning: restore the file from its archive class, or allow reading it")
 }
 
 // isMoveUnchecked reports whether the bucket's address has changed since a listing last checked all members' uploads.

@@ -74,6 +74,8 @@ func New(cfg Config) map[string]admin.Handler {
 		"POST /api/v1/imports/{id}/runs": h.begin,
 		admin.UndoImportRoute:            h.undo,
 		admin.TakeOverRoute:              h.takeOver,
+		admin.LostBlocksRoute:            h.losses,
+		admin.WithdrawLossRoute:          h.withdrawLoss,
 		"GET /api/v1/erasures":           h.tenants,
 		"POST /api/v1/erasures/{id}":     h.finish,
 	}

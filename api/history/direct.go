@@ -19,7 +19,7 @@ const (
 	parallelBlocks = 16
 
 	// DamageAdvice is the next step if a block stays unreadable.
-	DamageAdvice = "restore the block's files in the bucket or the access to them, and delete the block only if no node can read it any more"
+	DamageAdvice = "restore the block's files in the bucket or the access to them, and delete the block only if its files are corrupt and have no backup"
 	// EnableAdvice names the two ways to make queries read the bucket.
 	EnableAdvice = "--store-gateway.address or `muster settings set history=read`"
 )

@@ -5,12 +5,13 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
+	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship/catalogue"
 )
 
 // warnMissing warns if the read would need a block that has vanished, or that is marked without a reason. retention is
 // the tenant's bucket retention, and add adds a block to a plan.
-func (p *Plan) warnMissing(retention int64, add func(*Plan, *catalogue.Block)) {
+func (p *Plan) warnMissing(cluster *clusterpb.Cluster, retention int64, add func(*Plan, *catalogue.Block)) {
 	check := func(b *catalogue.Block, problem string) {
 		if !b.Period().Touches(p.period) || !b.IsWithin(retention, p.now) || p.Warnings["missing"] != "" {
 			return
@@ -25,7 +26,7 @@ func (p *Plan) warnMissing(retention int64, add func(*Plan, *catalogue.Block)) {
 	}
 	losses := p.catalogue.LossesOf(p.Tenant.ID)
 	for i := range losses {
-		if losses[i].Damage == "" { // the read of a damaged block fails
+		if losses[i].Damage == "" && !losses[i].IsWithdrawn(cluster) { // the read of a damaged block fails
 			check(&losses[i].Block, "is missing from the bucket")
 		}
 	}
@@ -43,7 +44,7 @@ func (p *Plan) warnUnknown() {
 		_, unreadable := slices.BinarySearchFunc(p.catalogue.Unreadable, id, ulid.ULID.Compare)
 		switch {
 		case !unreadable:
-			p.warn("damaged", "samples may be missing: the meta.json of block %s in the bucket is corrupt; restore it, or delete the block", id)
+			p.warn("damaged", "samples may be missing: the meta.json of block %s in the bucket is corrupt; see `muster cluster status`", id)
 			return
 		case p.period.Begin < int64(id.Time())+recentMs: // a block has no samples from long after its creation
 			p.warn("damaged", "samples may be missing: the meta.json of block %s in the bucket cannot be read; see `muster cluster status`", id)

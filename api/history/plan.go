@@ -93,7 +93,7 @@ func (c *Client) Plan(st *state.State, t *clusterpb.Tenant, period ring.Period, 
 			p.add(b, lost, oldest)
 		}
 	}
-	p.warnMissing(st.TenantConfig(t).BucketRetention, func(probe *Plan, b *catalogue.Block) { probe.add(b, lost, oldest) })
+	p.warnMissing(st.Cluster(), st.TenantConfig(t).BucketRetention, func(probe *Plan, b *catalogue.Block) { probe.add(b, lost, oldest) })
 	recent := now - recentMs
 	old := period.Begin < max(p.Border, min(p.created, recent)) // whether any unknown block would be required
 	switch {
@@ -192,7 +192,7 @@ func (p *Plan) hidesAll(b *catalogue.Block) bool {
 // warnHidden warns about a block's hidden samples, unless they are known to belong to the deleted tenant.
 func (p *Plan) warnHidden(b *catalogue.Block) {
 	if b.Owner == 0 {
-		p.warn("hidden", "samples may be missing: block %s and possibly others were not read before %s, because a deleted tenant was also named %s; delete these blocks, after `muster bucket import` if they belong to this tenant", b.ID, state.TimeText(p.Tenant.NotBefore), p.Tenant.ID)
+		p.warn("hidden", "samples may be missing: block %s and possibly others were not read before %s, because a deleted tenant was also named %s; if they belong to this tenant, pass copies to `muster bucket import`, and delete these blocks only after that has succeeded", b.ID, state.TimeText(p.Tenant.NotBefore), p.Tenant.ID)
 	}
 }
 

@@ -32,6 +32,9 @@ func (s *State) IsGivenUp(store ring.Store) bool {
 // acceptLoss records that an operator has accepted the loss of samples in some time ranges, so that
 // queries for them no longer fail.
 func acceptLoss(e *edit, c *clusterpb.AcceptLoss) (uint64, *clusterpb.Refusal) {
+	if changesWithdrawals(c) {
+		return 0, withdrawLosses(e, c)
+	}
 	if c.GetBlocksMs() != 0 {
 		e.setCluster(func(cl *clusterpb.Cluster) { cl.AcceptedBlocksMs = c.GetBlocksMs() })
 		e.setEvent("loss accepted", "", "blocks in the bucket")

@@ -132,6 +132,8 @@ const (
 	MergedBlocks Feature = 8
 	// CoveredTenants lets a tenant token cover other tenants. An older node would refuse their series.
 	CoveredTenants Feature = 8
+	// WithdrawnLosses lets an operator withdraw the report of a missing block.
+	WithdrawnLosses Feature = 9
 )
 
 // Supports reports whether the cluster version enables the feature.
@@ -213,6 +215,7 @@ func requirementsOf(cmd *clusterpb.Command) (r requirements) {
 	case *clusterpb.Command_AcceptLoss:
 		r.needs(AcceptedLosses, "accept-loss", true)
 		r.needs(MissingBlocks, "accepting the loss of blocks", c.AcceptLoss.GetBlocksMs() != 0)
+		r.needs(WithdrawnLosses, "withdrawing a loss", changesWithdrawals(c.AcceptLoss))
 	case *clusterpb.Command_ClaimBucket:
 		r.needs(BucketClaims, "taking over the bucket", true)
 	case *clusterpb.Command_AssignTargets:

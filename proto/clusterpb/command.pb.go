@@ -4278,7 +4278,12 @@ type AcceptLoss struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Losses []*AcceptedLoss        `protobuf:"bytes,1,rep,name=losses,proto3" json:"losses,omitempty"`
 	// Sets Cluster.accepted_blocks_ms, unless it is 0. Requires cluster version 8.
-	BlocksMs      int64 `protobuf:"varint,2,opt,name=blocks_ms,json=blocksMs,proto3" json:"blocks_ms,omitempty"`
+	BlocksMs int64 `protobuf:"varint,2,opt,name=blocks_ms,json=blocksMs,proto3" json:"blocks_ms,omitempty"`
+	// Adds to Cluster.withdrawn_losses. This field and the next two require cluster version 9.
+	Withdraw []*WithdrawnLoss `protobuf:"bytes,3,rep,name=withdraw,proto3" json:"withdraw,omitempty"`
+	// Both remove from Cluster.withdrawn_losses: at an operator's request, and because the losses have ended.
+	Reinstate     []*WithdrawnLoss `protobuf:"bytes,4,rep,name=reinstate,proto3" json:"reinstate,omitempty"`
+	Ended         []*WithdrawnLoss `protobuf:"bytes,5,rep,name=ended,proto3" json:"ended,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4325,6 +4330,27 @@ func (x *AcceptLoss) GetBlocksMs() int64 {
 		return x.BlocksMs
 	}
 	return 0
+}
+
+func (x *AcceptLoss) GetWithdraw() []*WithdrawnLoss {
+	if x != nil {
+		return x.Withdraw
+	}
+	return nil
+}
+
+func (x *AcceptLoss) GetReinstate() []*WithdrawnLoss {
+	if x != nil {
+		return x.Reinstate
+	}
+	return nil
+}
+
+func (x *AcceptLoss) GetEnded() []*WithdrawnLoss {
+	if x != nil {
+		return x.Ended
+	}
+	return nil
 }
 
 // ClaimBucket replaces the cluster's claim, unless that differs from the former claim. Requires cluster version 8.
@@ -5515,11 +5541,14 @@ const file_clusterpb_command_proto_rawDesc = "" +
 	"AcceptLate\x12\x1f\n" +
 	"\vlateness_ms\x18\x01 \x01(\x03R\n" +
 	"latenessMs\x12\x15\n" +
-	"\x06for_ms\x18\x02 \x01(\x03R\x05forMs\"b\n" +
+	"\x06for_ms\x18\x02 \x01(\x03R\x05forMs\"\x98\x02\n" +
 	"\n" +
 	"AcceptLoss\x127\n" +
 	"\x06losses\x18\x01 \x03(\v2\x1f.muster.cluster.v1.AcceptedLossR\x06losses\x12\x1b\n" +
-	"\tblocks_ms\x18\x02 \x01(\x03R\bblocksMs\"y\n" +
+	"\tblocks_ms\x18\x02 \x01(\x03R\bblocksMs\x12<\n" +
+	"\bwithdraw\x18\x03 \x03(\v2 .muster.cluster.v1.WithdrawnLossR\bwithdraw\x12>\n" +
+	"\treinstate\x18\x04 \x03(\v2 .muster.cluster.v1.WithdrawnLossR\treinstate\x126\n" +
+	"\x05ended\x18\x05 \x03(\v2 .muster.cluster.v1.WithdrawnLossR\x05ended\"y\n" +
 	"\vClaimBucket\x126\n" +
 	"\x06former\x18\x01 \x01(\v2\x1e.muster.cluster.v1.BucketClaimR\x06former\x122\n" +
 	"\x04next\x18\x02 \x01(\v2\x1e.muster.cluster.v1.BucketClaimR\x04next\"D\n" +
@@ -5682,12 +5711,13 @@ var file_clusterpb_command_proto_goTypes = []any{
 	(*Tenant)(nil),             // 78: muster.cluster.v1.Tenant
 	(ChoiceReason)(0),          // 79: muster.cluster.v1.ChoiceReason
 	(*AcceptedLoss)(nil),       // 80: muster.cluster.v1.AcceptedLoss
-	(*BucketClaim)(nil),        // 81: muster.cluster.v1.BucketClaim
-	(*SeriesSelector)(nil),     // 82: muster.cluster.v1.SeriesSelector
-	(*UploadProgress)(nil),     // 83: muster.cluster.v1.UploadProgress
-	(*BucketLoss)(nil),         // 84: muster.cluster.v1.BucketLoss
-	(*Drops)(nil),              // 85: muster.cluster.v1.Drops
-	(*RuleFile)(nil),           // 86: muster.cluster.v1.RuleFile
+	(*WithdrawnLoss)(nil),      // 81: muster.cluster.v1.WithdrawnLoss
+	(*BucketClaim)(nil),        // 82: muster.cluster.v1.BucketClaim
+	(*SeriesSelector)(nil),     // 83: muster.cluster.v1.SeriesSelector
+	(*UploadProgress)(nil),     // 84: muster.cluster.v1.UploadProgress
+	(*BucketLoss)(nil),         // 85: muster.cluster.v1.BucketLoss
+	(*Drops)(nil),              // 86: muster.cluster.v1.Drops
+	(*RuleFile)(nil),           // 87: muster.cluster.v1.RuleFile
 }
 var file_clusterpb_command_proto_depIdxs = []int32{
 	2,   // 0: muster.cluster.v1.Command.init:type_name -> muster.cluster.v1.InitCluster
@@ -5780,23 +5810,26 @@ var file_clusterpb_command_proto_depIdxs = []int32{
 	49,  // 87: muster.cluster.v1.ChooseSenders.choices:type_name -> muster.cluster.v1.SenderChoice
 	79,  // 88: muster.cluster.v1.SenderChoice.reason:type_name -> muster.cluster.v1.ChoiceReason
 	80,  // 89: muster.cluster.v1.AcceptLoss.losses:type_name -> muster.cluster.v1.AcceptedLoss
-	81,  // 90: muster.cluster.v1.ClaimBucket.former:type_name -> muster.cluster.v1.BucketClaim
-	81,  // 91: muster.cluster.v1.ClaimBucket.next:type_name -> muster.cluster.v1.BucketClaim
-	61,  // 92: muster.cluster.v1.FitShards.tenants:type_name -> muster.cluster.v1.ShardCount
-	82,  // 93: muster.cluster.v1.DeleteSeries.selectors:type_name -> muster.cluster.v1.SeriesSelector
-	0,   // 94: muster.cluster.v1.ChangeDeletion.action:type_name -> muster.cluster.v1.ChangeDeletion.Action
-	83,  // 95: muster.cluster.v1.RecordUploads.progress:type_name -> muster.cluster.v1.UploadProgress
-	58,  // 96: muster.cluster.v1.RecordUploads.tenants:type_name -> muster.cluster.v1.TenantBucketLosses
-	84,  // 97: muster.cluster.v1.TenantBucketLosses.losses:type_name -> muster.cluster.v1.BucketLoss
-	60,  // 98: muster.cluster.v1.DropBlocks.tenants:type_name -> muster.cluster.v1.TenantDrops
-	85,  // 99: muster.cluster.v1.TenantDrops.drops:type_name -> muster.cluster.v1.Drops
-	63,  // 100: muster.cluster.v1.AssignTargets.epochs:type_name -> muster.cluster.v1.Assignment
-	86,  // 101: muster.cluster.v1.PutRules.files:type_name -> muster.cluster.v1.RuleFile
-	102, // [102:102] is the sub-list for method output_type
-	102, // [102:102] is the sub-list for method input_type
-	102, // [102:102] is the sub-list for extension type_name
-	102, // [102:102] is the sub-list for extension extendee
-	0,   // [0:102] is the sub-list for field type_name
+	81,  // 90: muster.cluster.v1.AcceptLoss.withdraw:type_name -> muster.cluster.v1.WithdrawnLoss
+	81,  // 91: muster.cluster.v1.AcceptLoss.reinstate:type_name -> muster.cluster.v1.WithdrawnLoss
+	81,  // 92: muster.cluster.v1.AcceptLoss.ended:type_name -> muster.cluster.v1.WithdrawnLoss
+	82,  // 93: muster.cluster.v1.ClaimBucket.former:type_name -> muster.cluster.v1.BucketClaim
+	82,  // 94: muster.cluster.v1.ClaimBucket.next:type_name -> muster.cluster.v1.BucketClaim
+	61,  // 95: muster.cluster.v1.FitShards.tenants:type_name -> muster.cluster.v1.ShardCount
+	83,  // 96: muster.cluster.v1.DeleteSeries.selectors:type_name -> muster.cluster.v1.SeriesSelector
+	0,   // 97: muster.cluster.v1.ChangeDeletion.action:type_name -> muster.cluster.v1.ChangeDeletion.Action
+	84,  // 98: muster.cluster.v1.RecordUploads.progress:type_name -> muster.cluster.v1.UploadProgress
+	58,  // 99: muster.cluster.v1.RecordUploads.tenants:type_name -> muster.cluster.v1.TenantBucketLosses
+	85,  // 100: muster.cluster.v1.TenantBucketLosses.losses:type_name -> muster.cluster.v1.BucketLoss
+	60,  // 101: muster.cluster.v1.DropBlocks.tenants:type_name -> muster.cluster.v1.TenantDrops
+	86,  // 102: muster.cluster.v1.TenantDrops.drops:type_name -> muster.cluster.v1.Drops
+	63,  // 103: muster.cluster.v1.AssignTargets.epochs:type_name -> muster.cluster.v1.Assignment
+	87,  // 104: muster.cluster.v1.PutRules.files:type_name -> muster.cluster.v1.RuleFile
+	105, // [105:105] is the sub-list for method output_type
+	105, // [105:105] is the sub-list for method input_type
+	105, // [105:105] is the sub-list for extension type_name
+	105, // [105:105] is the sub-list for extension extendee
+	0,   // [0:105] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_command_proto_init() }

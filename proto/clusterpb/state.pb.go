@@ -4918,8 +4918,10 @@ type Cluster struct {
 	BucketClaim *BucketClaim `protobuf:"bytes,140,opt,name=bucket_claim,json=bucketClaim,proto3" json:"bucket_claim,omitempty"`
 	// An operator has accepted the losses of blocks in the bucket that were final at this time.
 	AcceptedBlocksMs int64 `protobuf:"varint,141,opt,name=accepted_blocks_ms,json=acceptedBlocksMs,proto3" json:"accepted_blocks_ms,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Sorted by block. Requires cluster version 9.
+	WithdrawnLosses []*WithdrawnLoss `protobuf:"bytes,155,rep,name=withdrawn_losses,json=withdrawnLosses,proto3" json:"withdrawn_losses,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Cluster) Reset() {
@@ -5099,6 +5101,67 @@ func (x *Cluster) GetAcceptedBlocksMs() int64 {
 	return 0
 }
 
+func (x *Cluster) GetWithdrawnLosses() []*WithdrawnLoss {
+	if x != nil {
+		return x.WithdrawnLosses
+	}
+	return nil
+}
+
+// WithdrawnLoss identifies a report of a missing block that an operator has declared false.
+type WithdrawnLoss struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Block string                 `protobuf:"bytes,1,opt,name=block,proto3" json:"block,omitempty"`
+	// When the loss was noticed. A later loss of the same block is reported again.
+	NoticedMs     int64 `protobuf:"varint,2,opt,name=noticed_ms,json=noticedMs,proto3" json:"noticed_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WithdrawnLoss) Reset() {
+	*x = WithdrawnLoss{}
+	mi := &file_clusterpb_state_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WithdrawnLoss) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WithdrawnLoss) ProtoMessage() {}
+
+func (x *WithdrawnLoss) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_state_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WithdrawnLoss.ProtoReflect.Descriptor instead.
+func (*WithdrawnLoss) Descriptor() ([]byte, []int) {
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *WithdrawnLoss) GetBlock() string {
+	if x != nil {
+		return x.Block
+	}
+	return ""
+}
+
+func (x *WithdrawnLoss) GetNoticedMs() int64 {
+	if x != nil {
+		return x.NoticedMs
+	}
+	return 0
+}
+
 // BucketClaim is the cluster's side of the record in the bucket that tells it from its copies. See package ship/claim.
 type BucketClaim struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5125,7 +5188,7 @@ type BucketClaim struct {
 
 func (x *BucketClaim) Reset() {
 	*x = BucketClaim{}
-	mi := &file_clusterpb_state_proto_msgTypes[46]
+	mi := &file_clusterpb_state_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5137,7 +5200,7 @@ func (x *BucketClaim) String() string {
 func (*BucketClaim) ProtoMessage() {}
 
 func (x *BucketClaim) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[46]
+	mi := &file_clusterpb_state_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5150,7 +5213,7 @@ func (x *BucketClaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BucketClaim.ProtoReflect.Descriptor instead.
 func (*BucketClaim) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{46}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *BucketClaim) GetInstance() int64 {
@@ -5230,7 +5293,7 @@ type OtherInstance struct {
 
 func (x *OtherInstance) Reset() {
 	*x = OtherInstance{}
-	mi := &file_clusterpb_state_proto_msgTypes[47]
+	mi := &file_clusterpb_state_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5242,7 +5305,7 @@ func (x *OtherInstance) String() string {
 func (*OtherInstance) ProtoMessage() {}
 
 func (x *OtherInstance) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[47]
+	mi := &file_clusterpb_state_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5255,7 +5318,7 @@ func (x *OtherInstance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OtherInstance.ProtoReflect.Descriptor instead.
 func (*OtherInstance) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{47}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *OtherInstance) GetRenewal() string {
@@ -5291,7 +5354,7 @@ type RetentionRaise struct {
 
 func (x *RetentionRaise) Reset() {
 	*x = RetentionRaise{}
-	mi := &file_clusterpb_state_proto_msgTypes[48]
+	mi := &file_clusterpb_state_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5303,7 +5366,7 @@ func (x *RetentionRaise) String() string {
 func (*RetentionRaise) ProtoMessage() {}
 
 func (x *RetentionRaise) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[48]
+	mi := &file_clusterpb_state_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5316,7 +5379,7 @@ func (x *RetentionRaise) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionRaise.ProtoReflect.Descriptor instead.
 func (*RetentionRaise) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{48}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RetentionRaise) GetRevision() uint64 {
@@ -5355,7 +5418,7 @@ type AcceptedLoss struct {
 
 func (x *AcceptedLoss) Reset() {
 	*x = AcceptedLoss{}
-	mi := &file_clusterpb_state_proto_msgTypes[49]
+	mi := &file_clusterpb_state_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5367,7 +5430,7 @@ func (x *AcceptedLoss) String() string {
 func (*AcceptedLoss) ProtoMessage() {}
 
 func (x *AcceptedLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[49]
+	mi := &file_clusterpb_state_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5380,7 +5443,7 @@ func (x *AcceptedLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptedLoss.ProtoReflect.Descriptor instead.
 func (*AcceptedLoss) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{49}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *AcceptedLoss) GetRing() uint64 {
@@ -5446,7 +5509,7 @@ type LatePeriod struct {
 
 func (x *LatePeriod) Reset() {
 	*x = LatePeriod{}
-	mi := &file_clusterpb_state_proto_msgTypes[50]
+	mi := &file_clusterpb_state_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5458,7 +5521,7 @@ func (x *LatePeriod) String() string {
 func (*LatePeriod) ProtoMessage() {}
 
 func (x *LatePeriod) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[50]
+	mi := &file_clusterpb_state_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5471,7 +5534,7 @@ func (x *LatePeriod) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatePeriod.ProtoReflect.Descriptor instead.
 func (*LatePeriod) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{50}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *LatePeriod) GetBeginMs() int64 {
@@ -5517,7 +5580,7 @@ type LostHistory struct {
 
 func (x *LostHistory) Reset() {
 	*x = LostHistory{}
-	mi := &file_clusterpb_state_proto_msgTypes[51]
+	mi := &file_clusterpb_state_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5529,7 +5592,7 @@ func (x *LostHistory) String() string {
 func (*LostHistory) ProtoMessage() {}
 
 func (x *LostHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[51]
+	mi := &file_clusterpb_state_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5542,7 +5605,7 @@ func (x *LostHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostHistory.ProtoReflect.Descriptor instead.
 func (*LostHistory) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{51}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *LostHistory) GetAfter() uint64 {
@@ -5608,7 +5671,7 @@ type FormerStore struct {
 
 func (x *FormerStore) Reset() {
 	*x = FormerStore{}
-	mi := &file_clusterpb_state_proto_msgTypes[52]
+	mi := &file_clusterpb_state_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5620,7 +5683,7 @@ func (x *FormerStore) String() string {
 func (*FormerStore) ProtoMessage() {}
 
 func (x *FormerStore) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[52]
+	mi := &file_clusterpb_state_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5633,7 +5696,7 @@ func (x *FormerStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormerStore.ProtoReflect.Descriptor instead.
 func (*FormerStore) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{52}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *FormerStore) GetNumber() uint32 {
@@ -5668,7 +5731,7 @@ type LostTenant struct {
 
 func (x *LostTenant) Reset() {
 	*x = LostTenant{}
-	mi := &file_clusterpb_state_proto_msgTypes[53]
+	mi := &file_clusterpb_state_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5680,7 +5743,7 @@ func (x *LostTenant) String() string {
 func (*LostTenant) ProtoMessage() {}
 
 func (x *LostTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[53]
+	mi := &file_clusterpb_state_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5693,7 +5756,7 @@ func (x *LostTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostTenant.ProtoReflect.Descriptor instead.
 func (*LostTenant) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{53}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *LostTenant) GetId() string {
@@ -5724,7 +5787,7 @@ type CARotation struct {
 
 func (x *CARotation) Reset() {
 	*x = CARotation{}
-	mi := &file_clusterpb_state_proto_msgTypes[54]
+	mi := &file_clusterpb_state_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5736,7 +5799,7 @@ func (x *CARotation) String() string {
 func (*CARotation) ProtoMessage() {}
 
 func (x *CARotation) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[54]
+	mi := &file_clusterpb_state_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5749,7 +5812,7 @@ func (x *CARotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CARotation.ProtoReflect.Descriptor instead.
 func (*CARotation) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{54}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *CARotation) GetRevision() uint64 {
@@ -5797,7 +5860,7 @@ type IssuedCertificate struct {
 
 func (x *IssuedCertificate) Reset() {
 	*x = IssuedCertificate{}
-	mi := &file_clusterpb_state_proto_msgTypes[55]
+	mi := &file_clusterpb_state_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5809,7 +5872,7 @@ func (x *IssuedCertificate) String() string {
 func (*IssuedCertificate) ProtoMessage() {}
 
 func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[55]
+	mi := &file_clusterpb_state_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5822,7 +5885,7 @@ func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedCertificate.ProtoReflect.Descriptor instead.
 func (*IssuedCertificate) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{55}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *IssuedCertificate) GetSerial() string {
@@ -5916,7 +5979,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_clusterpb_state_proto_msgTypes[56]
+	mi := &file_clusterpb_state_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5928,7 +5991,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[56]
+	mi := &file_clusterpb_state_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5941,7 +6004,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{56}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Record) GetOf() isRecord_Of {
@@ -6191,7 +6254,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_clusterpb_state_proto_msgTypes[57]
+	mi := &file_clusterpb_state_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6203,7 +6266,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[57]
+	mi := &file_clusterpb_state_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6216,7 +6279,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{57}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -6244,7 +6307,7 @@ type SnapshotFooter struct {
 
 func (x *SnapshotFooter) Reset() {
 	*x = SnapshotFooter{}
-	mi := &file_clusterpb_state_proto_msgTypes[58]
+	mi := &file_clusterpb_state_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6256,7 +6319,7 @@ func (x *SnapshotFooter) String() string {
 func (*SnapshotFooter) ProtoMessage() {}
 
 func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[58]
+	mi := &file_clusterpb_state_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6269,7 +6332,7 @@ func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFooter.ProtoReflect.Descriptor instead.
 func (*SnapshotFooter) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{58}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *SnapshotFooter) GetRecords() uint64 {
@@ -6741,7 +6804,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12!\n" +
 	"\frefusal_kind\x18\x06 \x01(\rR\vrefusalKind\x12#\n" +
 	"\rrefusal_field\x18\a \x01(\tR\frefusalField\x12\x16\n" +
-	"\x06digest\x18- \x01(\x04R\x06digest\"\xe4\a\n" +
+	"\x06digest\x18- \x01(\x04R\x06digest\"\xb2\b\n" +
 	"\aCluster\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12 \n" +
@@ -6769,7 +6832,12 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"evaluators\x18\x82\x01 \x03(\tR\n" +
 	"evaluators\x12B\n" +
 	"\fbucket_claim\x18\x8c\x01 \x01(\v2\x1e.muster.cluster.v1.BucketClaimR\vbucketClaim\x12-\n" +
-	"\x12accepted_blocks_ms\x18\x8d\x01 \x01(\x03R\x10acceptedBlocksMs\"\xa7\x02\n" +
+	"\x12accepted_blocks_ms\x18\x8d\x01 \x01(\x03R\x10acceptedBlocksMs\x12L\n" +
+	"\x10withdrawn_losses\x18\x9b\x01 \x03(\v2 .muster.cluster.v1.WithdrawnLossR\x0fwithdrawnLosses\"D\n" +
+	"\rWithdrawnLoss\x12\x14\n" +
+	"\x05block\x18\x01 \x01(\tR\x05block\x12\x1d\n" +
+	"\n" +
+	"noticed_ms\x18\x02 \x01(\x03R\tnoticedMs\"\xa7\x02\n" +
 	"\vBucketClaim\x12\x1a\n" +
 	"\binstance\x18\x01 \x01(\x03R\binstance\x12\x18\n" +
 	"\acounter\x18\x02 \x01(\x04R\acounter\x12\x14\n" +
@@ -6923,7 +6991,7 @@ func file_clusterpb_state_proto_rawDescGZIP() []byte {
 }
 
 var file_clusterpb_state_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
+var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 60)
 var file_clusterpb_state_proto_goTypes = []any{
 	(MemberState)(0),          // 0: muster.cluster.v1.MemberState
 	(MoveCause)(0),            // 1: muster.cluster.v1.MoveCause
@@ -6981,19 +7049,20 @@ var file_clusterpb_state_proto_goTypes = []any{
 	(*FieldChange)(nil),       // 53: muster.cluster.v1.FieldChange
 	(*Request)(nil),           // 54: muster.cluster.v1.Request
 	(*Cluster)(nil),           // 55: muster.cluster.v1.Cluster
-	(*BucketClaim)(nil),       // 56: muster.cluster.v1.BucketClaim
-	(*OtherInstance)(nil),     // 57: muster.cluster.v1.OtherInstance
-	(*RetentionRaise)(nil),    // 58: muster.cluster.v1.RetentionRaise
-	(*AcceptedLoss)(nil),      // 59: muster.cluster.v1.AcceptedLoss
-	(*LatePeriod)(nil),        // 60: muster.cluster.v1.LatePeriod
-	(*LostHistory)(nil),       // 61: muster.cluster.v1.LostHistory
-	(*FormerStore)(nil),       // 62: muster.cluster.v1.FormerStore
-	(*LostTenant)(nil),        // 63: muster.cluster.v1.LostTenant
-	(*CARotation)(nil),        // 64: muster.cluster.v1.CARotation
-	(*IssuedCertificate)(nil), // 65: muster.cluster.v1.IssuedCertificate
-	(*Record)(nil),            // 66: muster.cluster.v1.Record
-	(*SnapshotHeader)(nil),    // 67: muster.cluster.v1.SnapshotHeader
-	(*SnapshotFooter)(nil),    // 68: muster.cluster.v1.SnapshotFooter
+	(*WithdrawnLoss)(nil),     // 56: muster.cluster.v1.WithdrawnLoss
+	(*BucketClaim)(nil),       // 57: muster.cluster.v1.BucketClaim
+	(*OtherInstance)(nil),     // 58: muster.cluster.v1.OtherInstance
+	(*RetentionRaise)(nil),    // 59: muster.cluster.v1.RetentionRaise
+	(*AcceptedLoss)(nil),      // 60: muster.cluster.v1.AcceptedLoss
+	(*LatePeriod)(nil),        // 61: muster.cluster.v1.LatePeriod
+	(*LostHistory)(nil),       // 62: muster.cluster.v1.LostHistory
+	(*FormerStore)(nil),       // 63: muster.cluster.v1.FormerStore
+	(*LostTenant)(nil),        // 64: muster.cluster.v1.LostTenant
+	(*CARotation)(nil),        // 65: muster.cluster.v1.CARotation
+	(*IssuedCertificate)(nil), // 66: muster.cluster.v1.IssuedCertificate
+	(*Record)(nil),            // 67: muster.cluster.v1.Record
+	(*SnapshotHeader)(nil),    // 68: muster.cluster.v1.SnapshotHeader
+	(*SnapshotFooter)(nil),    // 69: muster.cluster.v1.SnapshotFooter
 }
 var file_clusterpb_state_proto_depIdxs = []int32{
 	0,  // 0: muster.cluster.v1.Member.state:type_name -> muster.cluster.v1.MemberState
@@ -7044,38 +7113,39 @@ var file_clusterpb_state_proto_depIdxs = []int32{
 	8,  // 45: muster.cluster.v1.Token.role:type_name -> muster.cluster.v1.TokenRole
 	51, // 46: muster.cluster.v1.Token.used:type_name -> muster.cluster.v1.TokenUse
 	53, // 47: muster.cluster.v1.Event.changes:type_name -> muster.cluster.v1.FieldChange
-	61, // 48: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
-	64, // 49: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
-	65, // 50: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
-	60, // 51: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
-	59, // 52: muster.cluster.v1.Cluster.accepted_losses:type_name -> muster.cluster.v1.AcceptedLoss
+	62, // 48: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
+	65, // 49: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
+	66, // 50: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
+	61, // 51: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
+	60, // 52: muster.cluster.v1.Cluster.accepted_losses:type_name -> muster.cluster.v1.AcceptedLoss
 	25, // 53: muster.cluster.v1.Cluster.uploads:type_name -> muster.cluster.v1.UploadProgress
-	58, // 54: muster.cluster.v1.Cluster.default_raise:type_name -> muster.cluster.v1.RetentionRaise
+	59, // 54: muster.cluster.v1.Cluster.default_raise:type_name -> muster.cluster.v1.RetentionRaise
 	26, // 55: muster.cluster.v1.Cluster.windows:type_name -> muster.cluster.v1.WindowPeriod
-	56, // 56: muster.cluster.v1.Cluster.bucket_claim:type_name -> muster.cluster.v1.BucketClaim
-	57, // 57: muster.cluster.v1.BucketClaim.other:type_name -> muster.cluster.v1.OtherInstance
-	62, // 58: muster.cluster.v1.LostHistory.stores:type_name -> muster.cluster.v1.FormerStore
-	63, // 59: muster.cluster.v1.LostHistory.tenants:type_name -> muster.cluster.v1.LostTenant
-	67, // 60: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
-	55, // 61: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
-	48, // 62: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
-	10, // 63: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
-	12, // 64: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
-	13, // 65: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
-	14, // 66: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
-	19, // 67: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
-	45, // 68: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
-	50, // 69: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
-	52, // 70: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
-	54, // 71: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
-	68, // 72: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
-	46, // 73: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
-	34, // 74: muster.cluster.v1.Record.rule_file:type_name -> muster.cluster.v1.RuleFile
-	75, // [75:75] is the sub-list for method output_type
-	75, // [75:75] is the sub-list for method input_type
-	75, // [75:75] is the sub-list for extension type_name
-	75, // [75:75] is the sub-list for extension extendee
-	0,  // [0:75] is the sub-list for field type_name
+	57, // 56: muster.cluster.v1.Cluster.bucket_claim:type_name -> muster.cluster.v1.BucketClaim
+	56, // 57: muster.cluster.v1.Cluster.withdrawn_losses:type_name -> muster.cluster.v1.WithdrawnLoss
+	58, // 58: muster.cluster.v1.BucketClaim.other:type_name -> muster.cluster.v1.OtherInstance
+	63, // 59: muster.cluster.v1.LostHistory.stores:type_name -> muster.cluster.v1.FormerStore
+	64, // 60: muster.cluster.v1.LostHistory.tenants:type_name -> muster.cluster.v1.LostTenant
+	68, // 61: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
+	55, // 62: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
+	48, // 63: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
+	10, // 64: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
+	12, // 65: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
+	13, // 66: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
+	14, // 67: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
+	19, // 68: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
+	45, // 69: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
+	50, // 70: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
+	52, // 71: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
+	54, // 72: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
+	69, // 73: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
+	46, // 74: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
+	34, // 75: muster.cluster.v1.Record.rule_file:type_name -> muster.cluster.v1.RuleFile
+	76, // [76:76] is the sub-list for method output_type
+	76, // [76:76] is the sub-list for method input_type
+	76, // [76:76] is the sub-list for extension type_name
+	76, // [76:76] is the sub-list for extension extendee
+	0,  // [0:76] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_state_proto_init() }
@@ -7091,7 +7161,7 @@ func file_clusterpb_state_proto_init() {
 	file_clusterpb_state_proto_msgTypes[30].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[31].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[38].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[56].OneofWrappers = []any{
+	file_clusterpb_state_proto_msgTypes[57].OneofWrappers = []any{
 		(*Record_Header)(nil),
 		(*Record_Cluster)(nil),
 		(*Record_Settings)(nil),
@@ -7114,7 +7184,7 @@ func file_clusterpb_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_state_proto_rawDesc), len(file_clusterpb_state_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   59,
+			NumMessages:   60,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -104,9 +104,19 @@ type Loss struct {
 	OnNodes bool `json:"on_nodes,omitzero"`
 }
 
-// IsAccepted reports whether an operator has accepted the loss.
+// IsAccepted reports whether an operator has accepted the loss, and has not withdrawn it.
 func (l *Loss) IsAccepted(c *clusterpb.Cluster) bool {
-	return l.FinalMs != 0 && l.FinalMs <= c.GetAcceptedBlocksMs()
+	return l.FinalMs != 0 && l.FinalMs <= c.GetAcceptedBlocksMs() && !l.IsWithdrawn(c)
+}
+
+// IsWithdrawn reports whether an operator has declared that a missing block has no samples that the bucket lacks.
+func (l *Loss) IsWithdrawn(c *clusterpb.Cluster) bool {
+	all := c.GetWithdrawnLosses()
+	if len(all) == 0 || l.Damage != "" {
+		return false
+	}
+	i, found := slices.BinarySearchFunc(all, l.ID.String(), func(w *clusterpb.WithdrawnLoss, id string) int { return strings.Compare(w.GetBlock(), id) })
+	return found && all[i].GetNoticedMs() == l.NoticedMs
 }
 
 // WasYoung reports whether the loss was noticed while nodes keep an upload regardless of the retention.

@@ -53,7 +53,7 @@ func (s *summary) addLoss(st *state.State, c *catalogue.Catalogue, l *catalogue.
 		}
 	}
 	switch {
-	case l.ExpiredMs != 0:
+	case l.ExpiredMs != 0, l.IsWithdrawn(st.Cluster()):
 	case l.FinalMs == 0:
 		count(&s.Restoring, text)
 	case !l.IsAccepted(st.Cluster()):

@@ -13,6 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/muster-metrics/muster/api/history"
 	"github.com/muster-metrics/muster/api/reports"
 	"github.com/muster-metrics/muster/cluster/coverage"
@@ -63,6 +65,7 @@ type inputs struct {
 	catalogue   *catalogue.Catalogue
 	connections int64
 	ignored     string // the setting ignored_external_labels
+	withdrawn   uint64 // a hash of the withdrawn losses
 }
 
 // Run keeps the summary current until ctx is canceled.
@@ -78,6 +81,9 @@ func (w *Watcher) Run(ctx context.Context) error {
 			w.last.Store(nil)
 			seen = inputs{}
 			return
+		}
+		for _, l := range st.Cluster().GetWithdrawnLosses() {
+			now.withdrawn += xxhash.Sum64String(l.GetBlock()) + uint64(l.GetNoticedMs())
 		}
 		now.ignored = strings.Join(st.Settings().GetIgnoredExternalLabels().GetNames(), ",")
 		if w.History.HasGateways() {

@@ -193,9 +193,9 @@ var eraseAdvice = map[ship.Obstacle]string{
 	ship.BlockMarked:      "repeat the command once they are deleted, by default after 48 hours",
 	ship.BlockIncomplete:  "repeat the command once they are uploaded, or deleted after 48 hours",
 	ship.BlockAffected:    "the next run without --dry-run rewrites them",
-	ship.BlockDownsampled: "mark them for deletion with `thanos tools bucket mark`; the Compactor downsamples the raw blocks again if they still exist",
+	ship.BlockDownsampled: "if their raw blocks still exist, mark them for deletion with `thanos tools bucket mark`, and the Compactor downsamples again; otherwise they have the only copy of other series",
 	ship.BlockForeign:     "this cluster did not upload all their samples; if they belong to this tenant, pass copies to `muster bucket import`, and then mark them for deletion, or delete them if no Thanos Compactor runs",
-	ship.BlockDamaged:     "restore them, or delete them",
+	ship.BlockDamaged:     "restore their files or the access to them, and delete only those that are corrupt and have no backup",
 	ship.BlockAmbiguous:   "they do not record whether a label was written with the prefix exported_; delete the series under both names",
 }
 
@@ -221,7 +221,7 @@ func stepsToErase(d ship.Deletion, left []ship.LeftBlock) (steps []string) {
 		steps = append(steps, fmt.Sprintf("%s blocks (%s): %s", reason, state.ShortList(blocks[reason]), eraseAdvice[ship.Obstacle(reason)]))
 	}
 	if len(overdue) > 0 {
-		steps = append(steps, fmt.Sprintf("overdue blocks (%s): neither a node nor a Thanos Compactor has deleted them in three days; check the Compactor's --delete-delay, restore a lost meta.json, or delete them", state.ShortList(overdue)))
+		steps = append(steps, fmt.Sprintf("overdue blocks (%s): neither a node nor a Thanos Compactor has deleted them in three days; check the Compactor's --delete-delay and `muster cluster status`, or restore a lost meta.json; they may have the only copy of other series", state.ShortList(overdue)))
 	}
 	return steps
 }

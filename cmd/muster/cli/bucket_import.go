@@ -43,7 +43,7 @@ func bucketCommand(std stdio) *cli.Command {
 		Action: func(c *cli.Context) error {
 			return (&importRun{c: c, std: std, Tenant: c.String("tenant"), DryRun: c.Bool("dry-run")}).run(c.Args().First())
 		},
-	}, bucketImportsCommand(std), bucketUndoImportCommand(std), bucketEraseCommand(std), bucketTakeOverCommand(std)}}
+	}, bucketImportsCommand(std), bucketUndoImportCommand(std), bucketEraseCommand(std), bucketTakeOverCommand(std), bucketLossesCommand(std), bucketWithdrawLossCommand(std)}}
 }
 
 // importRun is the import into one tenant. Its exported fields are the JSON output.

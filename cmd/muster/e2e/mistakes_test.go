@@ -66,6 +66,8 @@ var mistakes = []mistake{
 	{verb: "bucket undo-import", good: "--tenant team-a 1", role: "admin", notFound: "--tenant nosuch 1", conflict: "--tenant team-a 1", refused: "--tenant team-a last", usage: "1"},
 	{verb: "bucket erase", good: "--objstore.config x", role: "admin", notFound: "--objstore.config x --tenant nosuch", conflict: "--objstore.config x", refused: "--objstore.config-file DIR/nosuch", usage: " |--objstore.config a --objstore.config-file b"},
 	{verb: "bucket take-over", role: "admin", conflict: " "},
+	{verb: "bucket losses", role: "admin", conflict: " "},
+	{verb: "bucket withdraw-loss", good: "01ARZ3NDEKTSV4RRFFQ69G5FAV", role: "admin", conflict: "01ARZ3NDEKTSV4RRFFQ69G5FAV", refused: "all"},
 	{verb: "ring list", role: "viewer"},
 	{verb: "ring show", role: "viewer", notFound: "nosuch"},
 	{verb: "ring create", good: "new --tenants x --replication-factor 1", role: "operator", conflict: "hard --tenants x|new --tenants team-a --replication-factor 1|new --replication-factor 1", refused: "a/b|new --tenants [a|new --tenants x --nodes n9|new --tenants x --nodes n1|new --tenants x --slots 12|new --tenants x --replication-factor 0|new --tenants x --write-quorum some"},

@@ -86,3 +86,40 @@ func TestErasedSamplesCountTowardsASecondUpload(t *testing.T) {
 		})
 	}
 }
+
+func TestAWithdrawalEndsOnlyTheNamedReportAndCanBeUndone(t *testing.T) {
+	withHistory(t, 3, func(t *testing.T, b *historyBed) {
+		kept := filepath.Base(b.importOld(twoMonths))
+		block, other := b.importOld(2*twoMonths), b.importOld(3*twoMonths)
+		id, aside := filepath.Base(block), filepath.Join(t.TempDir(), "block")
+		withdraw := func(args ...string) string {
+			b.cli(1, append([]string{"bucket", "withdraw-loss"}, args...)...)
+			time.Sleep(15 * time.Second)
+			return b.result(2)
+		}
+		require.NoError(t, os.Rename(block, aside))
+		require.NoError(t, os.RemoveAll(other))
+		b.awaitListing()
+		require.Equal(t, "2000 with a warning", withdraw(filepath.Base(other)))
+		b.shows(1, "is not reported as lost", "bucket", "withdraw-loss", id, kept)
+		require.Equal(t, "2000 with a warning", withdraw(id, "--dry-run"))
+		require.Equal(t, "2000 complete", withdraw(id))
+		require.NotContains(t, b.alarms(0), "bucket")
+		require.Regexp(t, "loss withdrawn.*"+id, b.cli(0, "cluster", "events"))
+		b.awaitListing()
+		require.Regexp(t, id+" +a +withdrawn", b.cli(2, "bucket", "losses"))
+
+		require.Equal(t, "2000 with a warning", withdraw(id, "--undo"))
+		require.Contains(t, b.alarms(0), id)
+		require.Regexp(t, "loss reinstated.*"+id, b.cli(0, "cluster", "events"))
+		b.cli(1, "cluster", "accept-loss")
+		require.Equal(t, "2000 with a warning", b.result(1))
+		require.Equal(t, "2000 complete", withdraw(id))
+
+		require.NoError(t, os.Rename(aside, block))
+		b.awaitListing()
+		require.NoError(t, os.RemoveAll(block))
+		b.awaitListing()
+		require.Equal(t, "2000 with a warning", b.result(2), "a second loss of the block")
+	})
+}
