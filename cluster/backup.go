@@ -32,6 +32,13 @@ func (n *Node) WriteSnapshot(ctx context.Context, w io.Writer, local bool) (stat
 	})
 }
 
+// createdAt implements backup.Schedule.Created.
+func (n *Node) createdAt() (time.Time, bool) {
+	leader, _ := n.Leader()
+	c := n.State().Cluster()
+	return time.UnixMilli(c.GetCreatedMs()), c != nil && leader != ""
+}
+
 // RestoreRequest holds the parameters of `snapshot restore`.
 type RestoreRequest struct {
 	Archive *state.Archive

@@ -250,6 +250,7 @@ func (n *Node) Open(ctx context.Context) error {
 		return err
 	}
 	n.joins.Start(&n.goroutines)
+	n.schedule.Created = n.createdAt
 	n.goroutines.Go(func() { n.schedule.Run(n.ctx, n.clock.DeletionTime) })
 	n.goroutines.Go(func() { n.links.Run(n.ctx, currentRaft{n.raft}) })
 	n.goroutines.Go(func() { n.certs.Run(n.ctx) })

@@ -28,6 +28,8 @@ const (
 	// scheduleCheckInterval is how often the node checks whether a snapshot is due. It is also the delay
 	// before the first check.
 	scheduleCheckInterval = time.Minute
+	// startInterval is the time between two calls of Schedule.Created before the first check.
+	startInterval = 3 * time.Second
 	// scheduleRetry is the delay after a failed snapshot.
 	scheduleRetry = 10 * time.Minute
 
@@ -62,6 +64,9 @@ func (p *destination) due(now time.Time) bool {
 
 // Schedule takes a snapshot of the control state once a day.
 type Schedule struct {
+	// Created returns the time of the cluster's creation, and whether the node has a leader. It may be nil.
+	Created func() (time.Time, bool)
+
 	dir   string
 	store SnapshotStore // snapshot storage in the bucket; nil if no bucket is configured
 	// write writes a snapshot of this node's control state.
@@ -88,11 +93,36 @@ func NewSchedule(dir string, store SnapshotStore, write func(io.Writer) error, c
 // taken after the start. Snapshots are named and pruned by time, so none is taken while the clock
 // callback returns the zero time, which means that the time cannot be trusted.
 func (s *Schedule) Run(ctx context.Context, clock func() time.Time) {
-	timing.Every(ctx, scheduleCheckInterval, func() {
+	for range scheduleCheckInterval / startInterval {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(startInterval):
+			s.catchUp(clock)
+		}
+	}
+	check := func() {
 		if now := clock(); !now.IsZero() {
 			s.check(ctx, now)
 		}
-	})
+	}
+	check()
+	timing.Every(ctx, scheduleCheckInterval, check)
+}
+
+// catchUp checks the local snapshots early in a cluster that is old enough for `cluster verify` to require one.
+func (s *Schedule) catchUp(clock func() time.Time) {
+	if s.Created == nil {
+		return
+	}
+	created, hasLeader := s.Created()
+	if now := clock(); hasLeader && now.Sub(created) >= scheduleEvery {
+		s.checkLocal(now)
+	}
+}
+
+func (s *Schedule) checkLocal(now time.Time) {
+	s.snapshotIfDue(&s.local, now, func() (time.Time, error) { return newestIn(s.listLocal()) }, func() error { return s.saveLocal(now) })
 }
 
 func (s *Schedule) check(ctx context.Context, now time.Time) {
@@ -100,7 +130,7 @@ func (s *Schedule) check(ctx context.Context, now time.Time) {
 	if id == "" {
 		return
 	}
-	s.snapshotIfDue(&s.local, now, func() (time.Time, error) { return newestIn(s.listLocal()) }, func() error { return s.saveLocal(now) })
+	s.checkLocal(now)
 	if s.store == nil || !leads {
 		s.bucket.known = false // list the bucket again on becoming the leader, because another leader may upload snapshots meanwhile
 		return

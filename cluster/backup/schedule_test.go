@@ -16,6 +16,7 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/clustertest"
 	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // memStore is an in-memory SnapshotStore.
@@ -160,5 +161,27 @@ func TestSnapshotsAreTakenDailyAndTheNewestKept(t *testing.T) {
 	}
 	if _, ok := bucket.kept["id/somebody's"]; !ok {
 		t.Error("what somebody else has put there is gone")
+	}
+}
+
+func TestOnlyAnOldClusterHasASnapshotSoonAfterAStart(t *testing.T) {
+	st := clustertest.InitialState(t)
+	write := func(w io.Writer) error {
+		_, err := st.WriteArchive(w, state.ArchiveHeader{Time: time.Now()})
+		return err
+	}
+	for age, want := range map[time.Duration]int{time.Hour: 0, 48 * time.Hour: 1} {
+		t.Run(age.String(), func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
+				s := NewSchedule(t.TempDir(), nil, write, func() (string, bool) { return "id", true }, slog.New(slog.DiscardHandler))
+				s.Created = func() (time.Time, bool) { return time.Now().Add(-age), true }
+				ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+				defer cancel()
+				s.Run(ctx, time.Now)
+				if names, err := s.listLocal(); err != nil || len(names) != want {
+					t.Fatalf("got the snapshots %v and error %v, want %d", names, err, want)
+				}
+			})
+		})
 	}
 }
