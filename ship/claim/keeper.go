@@ -283,7 +283,7 @@ func (k *Keeper) decide(r *reading, f facts, last *reading) {
 		if last.record.isLatestOf(last.claim) {
 			f.runningSinceMs = k.startedMs
 		}
-		if last.claim == nil && r.record != nil && r.record.Node == k.cfg.Node && r.record.Address != k.cfg.Address {
+		if last.claim == nil && r.record != nil && r.record.Node == k.cfg.Node && r.record.Address != k.cfg.Address && !f.hasRecordOfTrial() {
 			r.movedAt = r.at
 		}
 	}
