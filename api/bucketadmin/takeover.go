@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"net/http"
+	"time"
 
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/cluster/state"
@@ -45,5 +46,21 @@ func (h *handlers) takeOver(r *http.Request) (any, error) {
 			out.Marks++
 		}
 	}
+	if err == nil && !dry {
+		h.awaitListing(r.Context())
+	}
 	return out, err
+}
+
+// maxListingWait limits the time for which a take-over waits for a large or slow bucket.
+const maxListingWait = 10 * time.Second
+
+// awaitListing lets the next queries include the other instance's last uploads. After an error, the listing that
+// follows every take-over does so.
+func (h *handlers) awaitListing(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, maxListingWait)
+	defer cancel()
+	if h.Cleaner.Relist(ctx, "") == nil {
+		_ = h.spreadCatalogue(ctx)
+	}
 }

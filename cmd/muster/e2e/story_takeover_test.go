@@ -43,7 +43,6 @@ func TestInstancesReadEachOthersUploads(t *testing.T) {
 		require.False(t, b.readsBucket(clone))
 		b.uploadOn(8*time.Hour, 0)
 		b.cli(clone, "bucket", "take-over")
-		b.awaitListing()
 		require.Equal(t, "100 complete", b.result(clone))
 		require.True(t, b.readsBucket(clone))
 		require.False(t, b.readsBucket(0))
