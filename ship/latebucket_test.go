@@ -1,11 +1,17 @@
 package ship
 
 import (
+	"context"
 	"fmt"
+	"path/filepath"
+	"syscall"
 	"testing"
 	"time"
 
+	"github.com/oklog/ulid/v2"
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // withoutBucket turns the nodes into voters. The result restarts one of them with the bucket.
@@ -78,4 +84,42 @@ func TestTheWaitForVotesEndsADayAfterTheBucketWasAdded(t *testing.T) {
 			require.Equal(t, pending, c.pending(t)[0])
 		}
 	})
+}
+
+func TestABlockThatTheVoteCouldNotReadIsNotMerged(t *testing.T) {
+	for name, minority := range map[string]int{"the builder's": 0, "a member's": 1} {
+		t.Run(name, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
+				c, mint := newCluster(t, t.TempDir(), 5), time.Now().Truncate(2*time.Hour).UnixMilli()
+				time.Sleep(3 * time.Hour)
+				c.replicate(t, mint)
+				n := c.nodes[minority]
+				agreed := filepath.Base(onlyBlock(t, n.src.Dir))
+				n.contest(t, mint, "m", 9)
+				c.nodes[2].contest(t, mint, "m", 5)
+				c.nodes[3].contest(t, mint, "m", 5)
+				failures := 2 // open tries twice
+				n.cfg.Check = func(_ context.Context, _ Source, id ulid.ULID) error {
+					if id.String() == agreed || failures == 0 {
+						return nil
+					}
+					failures--
+					return syscall.EMFILE
+				}
+				addBucket := c.withoutBucket(t)
+				time.Sleep(12 * 24 * time.Hour)
+				addBucket(0)
+				addBucket(1)
+				c.nodes[1].idle = true
+				c.run(t, 15*time.Minute)
+				require.Zero(t, failures)
+				require.NotContains(t, c.uploaded(t), `"m"} 9`)
+				for i := range c.nodes {
+					addBucket(i)
+				}
+				c.run(t, 45*time.Minute)
+				c.requireMajorityValue(t)
+			})
+		})
+	}
 }

@@ -68,7 +68,10 @@ func (s *Shipper) mayWait(j job) bool {
 // reveal a conflict, it returns merge.ErrTie, so that each node uploads its own blocks without the outvoted values.
 func (s *Shipper) mergeVoted(ctx context.Context, dir string, j job, inputs []input, p pass) (b built, unread, err error) {
 	if slices.ContainsFunc(inputs, input.isVoteOnly) {
-		_, _, err = s.mergeReadable(ctx, dir, j, inputs, pass{dryRun: true})
+		_, unread, err = s.mergeReadable(ctx, dir, j, inputs, pass{dryRun: true})
+	}
+	if err == nil && unread != nil { // the vote has skipped a local block, which the merge might read
+		err = fmt.Errorf("%w: %w", merge.ErrTie, unread)
 	}
 	if errors.Is(err, merge.ErrOutvoted) {
 		err = fmt.Errorf("%w: %w", merge.ErrTie, err)
@@ -76,7 +79,8 @@ func (s *Shipper) mergeVoted(ctx context.Context, dir string, j job, inputs []in
 	if err != nil {
 		return built{}, nil, err
 	}
-	return s.mergeReadable(ctx, dir, j, slices.DeleteFunc(slices.Clone(inputs), input.isVoteOnly), p)
+	isLeftOut := func(in input) bool { return in.voteOnly || j.absent[in.node] } // the vote could not read an absent member
+	return s.mergeReadable(ctx, dir, j, slices.DeleteFunc(slices.Clone(inputs), isLeftOut), p)
 }
 
 func (in input) isVoteOnly() bool { return in.voteOnly }
