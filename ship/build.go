@@ -280,6 +280,8 @@ func (s *Shipper) ownBlock(ctx context.Context, dir string, src Source, j job, i
 			return built{}, ctx.Err()
 		case errors.Is(err, merge.ErrTie), errors.Is(err, errNoVote), errors.Is(err, errInputReplaced):
 			continue
+		case errors.As(err, new(*merge.InputError)) && s.mayWait(j): // the vote could not read the block
+			continue
 		case errors.Is(err, merge.ErrOutvoted):
 			conflict := err
 			if b, _, err = s.mergeReadable(ctx, dir, j, voters, pass{}); err == nil {

@@ -87,18 +87,18 @@ func TestTheWaitForVotesEndsADayAfterTheBucketWasAdded(t *testing.T) {
 }
 
 func TestABlockThatTheVoteCouldNotReadIsNotMerged(t *testing.T) {
-	for name, minority := range map[string]int{"the builder's": 0, "a member's": 1} {
+	for name, run := range map[string]struct{ minority, votes int }{"the builder's": {0, 1}, "a member's": {1, 1}, "several votes": {0, 4}} {
 		t.Run(name, func(t *testing.T) {
 			testkit.Bubble(t, func(t *testing.T) {
 				c, mint := newCluster(t, t.TempDir(), 5), time.Now().Truncate(2*time.Hour).UnixMilli()
 				time.Sleep(3 * time.Hour)
 				c.replicate(t, mint)
-				n := c.nodes[minority]
+				n := c.nodes[run.minority]
 				agreed := filepath.Base(onlyBlock(t, n.src.Dir))
 				n.contest(t, mint, "m", 9)
 				c.nodes[2].contest(t, mint, "m", 5)
 				c.nodes[3].contest(t, mint, "m", 5)
-				failures := 2 // open tries twice
+				failures := 2 * run.votes // open tries twice
 				n.cfg.Check = func(_ context.Context, _ Source, id ulid.ULID) error {
 					if id.String() == agreed || failures == 0 {
 						return nil
