@@ -30,7 +30,7 @@ func IsUnreadable(err error) bool { return IsArchived(err) || IsDenied(err) }
 
 // IsDenied reports whether a request lacks a permission or a usable encryption key.
 func IsDenied(err error) bool {
-	return matches(denied, err) && !matches(throttled, err) && !matches(outage, err)
+	return matches(denied, err) && !matches(throttled, err) && !matches(outage, err) && !matches(full, err)
 }
 
 // IsFull reports whether a write has failed because the bucket has no space left.

@@ -31,6 +31,7 @@ func TestProvidersErrorsAreClassified(t *testing.T) {
 		"RESPONSE 503: ERROR CODE: ServerBusy":                             "passing",
 		"googleapi: Error 429: over the bandwidth quota":                   "passing",
 		`Get "https://s3/b/muster/uploads/c/kms/1.json": connection reset`: "passing",
+		"googleapi: Error 403: quotaExceeded":                              "full",
 		"(XMinioAdminBucketQuotaExceeded)":                                 "full",
 		"write /b/x: no space left on device":                              "full",
 	} {
