@@ -61,8 +61,8 @@ type ImportBlock struct {
 	splitKey    string               // "" if no series loses its split label
 }
 
-// ImportOptions holds an import's selectors and time limits as the user typed them, or "". They are part of the key of
-// a block from which they remove nothing, so that the import shares no block with a wider one, and outlasts its undo.
+// ImportOptions holds an import's selectors and time limits as the user typed them, or "". They are part of a block's key,
+// so that the import shares no block with a wider one, and outlasts its undo. Selected series replace the selectors.
 type ImportOptions struct{ Series, Times string }
 
 // A Thinner removes samples that the tenant gets from elsewhere. That source may be removed later, so a thinned block
@@ -100,7 +100,7 @@ func FindImports(dir string, to ImportTarget, given map[string]string) (found []
 
 // key identifies the block, or with a suffix one of its parts.
 func (b ImportBlock) key(suffix string) string {
-	part := b.splitKey + cmp.Or(b.seriesKey, b.Options.Series) + cmp.Or(b.rangeKey, b.Options.Times)
+	part := b.splitKey + cmp.Or(b.seriesKey, b.Options.Series) + b.rangeKey + b.Options.Times
 	sum := sha256.Sum256(fmt.Appendf(nil, "%s %q %d %s %q%s", b.target.Cluster, b.target.Tenant, b.target.Incarnation, b.ULID, b.Added.Map(), part+suffix))
 	return hex.EncodeToString(sum[:importKeyBytes])
 }

@@ -27,6 +27,7 @@ func (b *historyBed) undoImport(output string) {
 func TestUndoingAnImportKeepsWhatAnotherHasSelected(t *testing.T) {
 	withHistory(t, 1, func(t *testing.T, b *historyBed) {
 		dir := t.TempDir()
+		cut := time.Now().Add(-72*time.Hour + 500*time.Millisecond).Truncate(time.Millisecond).Format(time.RFC3339Nano)
 		older := blockToImport(t, dir, 2, 72*time.Hour, ship.Thanos{})
 		blockToImport(t, dir, 2, 48*time.Hour, ship.Thanos{})
 		for _, c := range []struct {
@@ -36,6 +37,7 @@ func TestUndoingAnImportKeepsWhatAnotherHasSelected(t *testing.T) {
 			{nil, []string{"--match", `{i="0001"}`}, "2000 complete"},
 			{nil, []string{"--match", "old"}, "4000 complete"},
 			{nil, []string{"--start", "now-60h"}, "2000 complete"},
+			{[]string{"--start", cut}, []string{"--start", cut, "--end", "now-60h"}, "1000 complete"},
 			{[]string{"--end", "now-60h"}, nil, "4000 complete"},
 		} {
 			first, second := b.importWith(c.first, dir), b.importWith(c.second, dir)
