@@ -83,11 +83,11 @@ func (s *uploaders) newID(now time.Time) ulid.ULID {
 func (s *uploaders) advance(nowMs int64) catalogue.Uploader {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	serial := catalogue.SerialAt(nowMs) + rand.Int64N(128) //nolint:gosec // only separates processes with equal tags
+	serial := catalogue.SerialAt(nowMs) + rand.Int64N(128) // only separates processes with equal tags
 	if s.own.Tag == 0 || s.own.Period().End > nowMs+maxLeadMs {
 		s.own = catalogue.Uploader{First: serial}
 		for s.own.Tag == 0 || s.byTag[s.own.Tag].Tag != 0 {
-			s.own.Tag = rand.Uint32N(catalogue.MaxTag + 1) //nolint:gosec // not a secret
+			s.own.Tag = rand.Uint32N(catalogue.MaxTag + 1)
 		}
 	}
 	s.own.Last = max(s.own.Last+1, serial)
