@@ -22,6 +22,8 @@ type Audit struct {
 	// State, Former and Members must have been read before the listing. Former may be nil.
 	State  *state.State
 	Former *catalogue.Catalogue
+	// Other is catalogue.Cache.Other, whose blocks and losses are expected too. It may be nil.
+	Other *catalogue.Catalogue
 	// Members holds the reports by node. The report of a member that has not responded is nil.
 	Members map[string]*UploadReport
 	// LostOnNodes holds the losses of samples on the nodes that are not accepted yet.

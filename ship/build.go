@@ -347,7 +347,7 @@ func (s *Shipper) uploadBuilt(ctx context.Context, src Source, j job, b built) e
 		}
 	}
 	for _, part := range b.parts {
-		if err := s.uploadPart(ctx, src, j, part, b.inputs); err != nil {
+		if err := s.uploadPart(ctx, src, j, part, b); err != nil {
 			return err
 		}
 	}
@@ -355,12 +355,12 @@ func (s *Shipper) uploadBuilt(ctx context.Context, src Source, j job, b built) e
 }
 
 // uploadPart uploads one block and verifies the upload.
-func (s *Shipper) uploadPart(ctx context.Context, src Source, j job, b merge.Part, inputs []input) error {
+func (s *Shipper) uploadPart(ctx context.Context, src Source, j job, b merge.Part, of built) error {
 	want, err := metaOf(b.Block, j.idFor(b.Form), src.labelsFor(b.Form), s.cfg.Now())
 	if err != nil {
 		return err
 	}
-	want.Content, err = s.contentOfUpload(ctx, b.Dir, j, inputs)
+	want.Content, err = s.contentOfUpload(ctx, b.Dir, j, of)
 	if err != nil {
 		return err
 	}
@@ -390,7 +390,7 @@ func (s *Shipper) uploadPart(ctx context.Context, src Source, j job, b merge.Par
 	if err != nil {
 		return bucketError{err}
 	}
-	s.log.Info("block is in the bucket", "tenant", src.Tenant, "block", want.ULID.String(), "inputs", len(inputs),
+	s.log.Info("block is in the bucket", "tenant", src.Tenant, "block", want.ULID.String(), "inputs", len(of.inputs),
 		"samples", b.Stats.NumSamples, "mint", b.MinTime, "maxt", b.MaxTime)
 	return s.expectUpload(src, want)
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
@@ -50,18 +51,23 @@ func hashSample(series uint64, t int64) uint64 {
 	return h ^ (h >> 31)
 }
 
-// contentOfUpload describes the block in dir, which a job has built from the inputs.
-func (s *Shipper) contentOfUpload(ctx context.Context, dir string, j job, inputs []input) (c catalogue.Content, err error) {
+// contentOfUpload describes the block in dir, which is a part of a build.
+func (s *Shipper) contentOfUpload(ctx context.Context, dir string, j job, of built) (c catalogue.Content, err error) {
 	for _, r := range j.filter.records {
 		c.Filtered = max(c.Filtered, r.Final)
 	}
-	for i, in := range slices.DeleteFunc(slices.Clone(inputs), func(in input) bool { return in.voteOnly }) {
+	hasAll := len(of.parts) == 1 && !slices.ContainsFunc(of.inputs, func(in input) bool { return in.Shipped || in.voteOnly })
+	for i, in := range slices.DeleteFunc(slices.Clone(of.inputs), func(in input) bool { return in.voteOnly }) {
+		for id := range strings.FieldsSeq(cmp.Or(in.Originals, in.ID.String())) {
+			c.Inputs = append(c.Inputs, catalogue.InputOf(id, hasAll && !in.Longer))
+		}
 		if i == 0 {
 			c.AlsoIn = in.AlsoIn
 		}
 		c.AlsoIn = c.AlsoIn.Intersect(in.AlsoIn)
 		c.Again = c.Again || in.Lost || (in.AlsoIn != "" && !in.Shipped)
 	}
+	c.Inputs = catalogue.JoinInputs(c.Inputs)
 	c.Fingerprint, err = fingerprintOf(ctx, dir, func() { s.progress.Add(1) })
 	return c, err
 }
@@ -70,9 +76,11 @@ func (s *Shipper) contentOfUpload(ctx context.Context, dir string, j job, inputs
 func (t *tenantRewriter) describeOutput(ctx context.Context, m *Meta, dir string, inputs []*download) (err error) {
 	c := catalogue.Content{Filtered: t.of.Deletions.LastFinal(), Again: true, AlsoIn: inputs[0].meta.Content.AlsoIn}
 	var samples uint64
+	var local [][]catalogue.Input
 	allKnown := true
 	for _, in := range inputs {
 		from := in.meta.Content
+		local = append(local, from.Inputs)
 		samples += in.meta.Stats.NumSamples
 		allKnown = allKnown && from.Fingerprint != 0
 		c.Fingerprint += from.Fingerprint
@@ -81,6 +89,7 @@ func (t *tenantRewriter) describeOutput(ctx context.Context, m *Meta, dir string
 		c.AlsoIn = c.AlsoIn.Intersect(from.AlsoIn)
 		m.Author = max(m.Author, in.Author)
 	}
+	c.Inputs = catalogue.JoinInputs(local...)
 	shrunk := m.Stats.NumSamples != samples
 	hasDeleted := func(in *download) bool {
 		found, err := in.filter.search(ctx, in.dir, true)

@@ -31,6 +31,7 @@ func (a *tenantAudit) findLosses(ctx context.Context, uploads []catalogue.Block)
 	for _, l := range found {
 		a.faulty[l.ID] = true
 	}
+	a.releaseOrphans(ctx, a.hasInputsOf)
 	for _, l := range found {
 		was, known := former[l.ID]
 		l.NoticedMs = min(cmp.Or(was.NoticedMs, a.listed.ListedMs), a.listed.ListedMs)
@@ -69,17 +70,22 @@ func (a *tenantAudit) missing(uploads []catalogue.Block) (found []catalogue.Loss
 	for _, b := range slices.Concat(uploads, a.resumeLeftBehind()) {
 		a.expected[b.ID] = b
 	}
-	for _, l := range a.Former.LossesOf(a.tenant.GetId()) {
-		a.expected[l.ID] = l.Block
-	}
-	for _, b := range a.Former.Of(a.tenant.GetId()) {
-		a.expected[b.ID] = b
+	for _, c := range []*catalogue.Catalogue{a.Other, a.Former} {
+		for _, l := range c.LossesOf(a.tenant.GetId()) {
+			a.expected[l.ID] = l.Block
+		}
+		for _, b := range c.Of(a.tenant.GetId()) {
+			a.expected[b.ID] = b
+		}
 	}
 	for id, b := range a.expected {
 		if _, known := a.inventory.blocks[id]; known || a.inventory.listed[id].unreadable {
 			continue
 		}
 		if a.counts(&b) && !b.FormerBuckets(a.listed.ListedMs).Has(a.BucketID) {
+			if b.Owner == 0 && b.Replica == a.listed.Cluster && len(b.Inputs) > 0 { // an upload continues if its record fails
+				b.Owner = a.tenant.GetIncarnation()
+			}
 			found = append(found, catalogue.Loss{Block: b})
 		}
 	}
@@ -154,25 +160,34 @@ func (a *tenantAudit) settle(ctx context.Context, l *catalogue.Loss) (over bool,
 	if !a.inventory.listed[l.ID].hasMeta {
 		over, err = a.hasSourcesOf(ctx, &l.Block)
 	}
-	if !over && !fromNodes {
-		over = a.isImportedAgain(l)
-	} else if !over && final {
-		l.OnNodes = (l.FinalMs == 0 || l.OnNodes) && a.wasOnNodes(l) // the nodes forget their gaps with the retention
-		over = a.isUploadedAgain(l)
-		if over && l.Damage == "" {
+	if err != nil {
+		return false, err
+	}
+	if !over {
+		over = a.hasSamplesOf(l, fromNodes, final) && a.releaseOrphans(ctx, func(b *catalogue.Block) bool { return b.Mark.Replacement == l.ID })
+		if over && l.Damage == "" && !l.Imported {
 			a.leaveBehind(&l.Block)
 		}
 	}
-	switch {
-	case err != nil:
-		return false, err
-	case over && l.Damage != "":
+	if over && l.Damage != "" {
 		over = l.Owner != 0 && a.retire(ctx, l)
 	}
 	if !over && final && l.FinalMs == 0 {
 		l.FinalMs = max(a.listed.ListedMs, a.State.Cluster().GetAcceptedBlocksMs()+1)
 	}
 	return over, nil
+}
+
+// hasSamplesOf reports whether blocks with other sources have the samples of a loss. It updates Loss.OnNodes.
+func (a *tenantAudit) hasSamplesOf(l *catalogue.Loss, fromNodes, final bool) bool {
+	switch {
+	case !fromNodes:
+		return a.isImportedAgain(l)
+	case !final:
+		return false
+	}
+	l.OnNodes = (l.FinalMs == 0 || l.OnNodes) && a.wasOnNodes(l) // the nodes forget their gaps with the retention
+	return a.hasInputsOf(&l.Block) || a.isUploadedAgain(l)
 }
 
 // retire marks a damaged block whose samples are in other blocks, and reports whether that has succeeded.

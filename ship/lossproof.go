@@ -46,6 +46,23 @@ func (a *tenantAudit) hasSourcesOf(ctx context.Context, b *catalogue.Block) (boo
 	return len(sources) > 0 && catalogue.DigestOf(sortedIDs(sources)) == b.Digest, nil
 }
 
+// hasInputsOf reports whether intact blocks have all samples of the local blocks from which b was built. Unlike a
+// fingerprint or a count, this proof outlasts late samples, compactions and erasures.
+func (a *tenantAudit) hasInputsOf(b *catalogue.Block) bool {
+	open := slices.Clone(b.Inputs)
+	for i := 0; i < len(a.blocks) && len(open) > 0; i++ {
+		other := &a.blocks[i]
+		if other.Marked || !a.counts(other) || a.faulty[other.ID] || a.listed.IsCopy(other.Author) {
+			continue
+		}
+		open = slices.DeleteFunc(open, func(in catalogue.Input) bool {
+			_, found := slices.BinarySearch(other.Inputs, in.Whole())
+			return found
+		})
+	}
+	return len(b.Inputs) > 0 && len(open) == 0
+}
+
 // isMadeFrom reports whether outer has all sources of b. The catalogue has only their digest, so unless outer names b,
 // a subset of its sources must have that digest.
 func (a *tenantAudit) isMadeFrom(outer catalogue.Meta, b *catalogue.Block) bool {

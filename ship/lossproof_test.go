@@ -170,3 +170,32 @@ func TestALossOfRelease070StaysUntilItIsDisproved(t *testing.T) {
 func TestTheHashOfASampleIsStable(t *testing.T) {
 	require.Equal(t, uint64(0xe220a8397b1dcdaf), hashSample(0, 1))
 }
+
+func TestLocalBlocksEndALossOnlyIfAllAreUploadedWhole(t *testing.T) {
+	local := []string{"first", "second", "late"}
+	whole := func(i int) catalogue.Input { return catalogue.InputOf(local[i], true) }
+	for name, c := range map[string]struct {
+		inputs []catalogue.Input
+		marked bool
+		author int64
+		lost   int
+	}{
+		"with a late block": {inputs: []catalogue.Input{whole(0), whole(1), whole(2)}},
+		"another block":     {inputs: []catalogue.Input{whole(0), whole(2)}, lost: 240},
+		"a part":            {inputs: []catalogue.Input{whole(0), catalogue.InputOf(local[1], false)}, lost: 240},
+		"marked":            {inputs: []catalogue.Input{whole(0), whole(1)}, marked: true, lost: 240},
+		"erased by a copy":  {inputs: []catalogue.Input{whole(0), whole(1)}, author: 2, lost: 240},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newProofBed(t)
+			lost, other := b.block(0, 2, 240, idsAt(4)), b.block(0, 8, 900, idsAt(5, 6))
+			lost.Inputs = catalogue.JoinInputs([]catalogue.Input{whole(0), whole(1)})
+			other.Inputs = catalogue.JoinInputs(c.inputs)
+			other.Marked = c.marked
+			other.Author = c.author
+			require.Zero(t, b.lostSamples(lost))
+			require.Equal(t, c.lost, b.lostSamples(other))
+		})
+	}
+	require.Empty(t, catalogue.JoinInputs([]catalogue.Input{whole(0)}, nil), "a block of release 0.7.0 has unknown inputs")
+}

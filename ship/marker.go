@@ -77,7 +77,13 @@ func (m marker) mark(ctx context.Context, id ulid.ULID, reason catalogue.Reason,
 			return false, false, err
 		}
 	}
-	err = m.writeMark(ctx, path.Join(id.String(), deletionMark), deletion{
+	err = m.markDeletion(ctx, id, reason, details)
+	return err == nil, err == nil, err
+}
+
+// markDeletion writes or replaces a block's deletion mark.
+func (m marker) markDeletion(ctx context.Context, id ulid.ULID, reason catalogue.Reason, details string) error {
+	return m.writeMark(ctx, path.Join(id.String(), deletionMark), deletion{
 		ID:           id,
 		Version:      1,
 		Details:      details,
@@ -86,7 +92,6 @@ func (m marker) mark(ctx context.Context, id ulid.ULID, reason catalogue.Reason,
 		Instance:     m.instance,
 		Reason:       reason,
 	})
-	return err == nil, err == nil, err
 }
 
 // withdraw removes a block's marks, and updates its entry. The deletion mark goes last, so that the next listing

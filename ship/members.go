@@ -86,6 +86,8 @@ type HeldBlock struct {
 	Longer bool `json:"longer,omitempty"`
 	// AlsoIn lists the former buckets to which the block was shipped.
 	AlsoIn catalogue.Buckets `json:"also_in,omitempty"`
+	// Originals is blockdir.Originals. Releases up to 0.7.0 omit it.
+	Originals string `json:"originals,omitempty"`
 }
 
 // Notice reports to a node that the bucket has all samples of some of its blocks within a window.
@@ -161,7 +163,7 @@ func (s *Shipper) Holding(w Window) Holding {
 		listed[shipped]++
 		lost := waits && !e.isFirstUpload()
 		alsoIn := s.cfg.Ledger.alsoIn(b.ULID, out.Bucket)
-		held := HeldBlock{b.ULID, b.Stats.NumSamples, chunkBytes(b), shipped, blockdir.Fetched.Is(b.BlockMeta), lost, !w.contains(partOf(b)), alsoIn}
+		held := HeldBlock{b.ULID, b.Stats.NumSamples, chunkBytes(b), shipped, blockdir.Fetched.Is(b.BlockMeta), lost, !w.contains(partOf(b)), alsoIn, blockdir.Originals(b.BlockMeta)}
 		if held.Longer && !shipped {
 			out.Partial = append(out.Partial, held)
 		} else {

@@ -95,6 +95,25 @@ func (a *tenantAudit) withdraw(ctx context.Context, b *catalogue.Block) error {
 	return nil
 }
 
+// releaseOrphans gives a new mark to the orphaned blocks whose samples were uploaded again, so that a sweep no longer
+// waits for their lost replacement. It reports whether that has succeeded. A loss ends only afterwards, so the listing
+// after a crash repeats the step.
+func (a *tenantAudit) releaseOrphans(ctx context.Context, isUploadedAgain func(*catalogue.Block) bool) bool {
+	for i := range a.blocks {
+		b := &a.blocks[i]
+		if !b.Orphaned || b.Mark.Replacement.IsZero() || !isUploadedAgain(b) {
+			continue
+		}
+		if err := a.inventory.Marker.marker().markDeletion(ctx, b.ID, catalogue.Restored, "its samples were uploaded again"); err != nil {
+			a.Log.Warn("failed to replace a deletion mark", "tenant", b.Tenant, "block", b.ID.String(), "err", err)
+			return false
+		}
+		b.Orphaned = false
+		b.Mark = catalogue.Mark{Reason: catalogue.Restored} // the next listing reads the mark
+	}
+	return true
+}
+
 // isUndone reports whether a block has samples of an undone import. An undo skips the blocks that are already marked.
 func (a *tenantAudit) isUndone(ctx context.Context, b *catalogue.Block) (bool, error) {
 	if !b.Imported {

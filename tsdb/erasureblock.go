@@ -60,6 +60,7 @@ func (j *Erasure) Rewrite(ctx context.Context, dir string, owner BlockOwner, ins
 	if err != nil {
 		return blockFailed(dir, owner, err)
 	}
+	blockdir.MarkOriginals(&b.BlockMeta, b.BlockMeta)
 	b.ULID = erase.ReplacementID(id)
 	tmp := filepath.Join(filepath.Dir(dir), b.ULID.String()+".new"+durable.RemovedSuffix)
 	if err := os.RemoveAll(tmp); err != nil {

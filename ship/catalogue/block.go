@@ -104,7 +104,7 @@ const (
 	Erased  Reason = "erasure"
 	Purged  Reason = "tenant"
 	Undone  Reason = "import"
-	// Restored is the reason for a damaged block whose samples are in other blocks again.
+	// Restored is the reason for a damaged or orphaned block whose samples are in other blocks again.
 	Restored Reason = "damage"
 )
 

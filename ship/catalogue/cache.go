@@ -44,14 +44,15 @@ type Cache struct {
 	Now func() time.Time
 	// Doubt returns an error if other members know that a catalogue may lack blocks of a tenant.
 	Doubt func(c *Catalogue, tenant string) error
-	// Instance returns the instance of the cluster. The catalogues of its copies are ignored.
+	// Instance returns the instance of the cluster. The catalogues of its copies never become Latest.
 	Instance func() int64
 	Timing   timing.Timing
 	Log      *slog.Logger
 
 	savedMs int64 // see SavedMs
 	latest  atomic.Pointer[Catalogue]
-	saving  sync.Mutex // orders changes of latest and of the file
+	other   atomic.Pointer[Catalogue] // see Other
+	saving  sync.Mutex                // orders changes of latest and of the file
 
 	prepare    sync.Once
 	refreshing *semaphore.Weighted // guards loaded
@@ -73,6 +74,10 @@ func (c *Cache) Latest() *Catalogue {
 	}
 	return nil
 }
+
+// Other returns the catalogue in the bucket if Latest does not continue it, or nil. It comes from another instance, or
+// from before a time with another bucket, and may be the only evidence of a vanished block.
+func (c *Cache) Other() *Catalogue { return c.other.Load() }
 
 // Age returns the time since a catalogue's listing started.
 func (c *Cache) Age(cat *Catalogue) time.Duration { return c.Now().Sub(time.UnixMilli(cat.ListedMs)) }

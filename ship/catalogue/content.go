@@ -17,6 +17,8 @@ type Content struct {
 	Again bool `json:"again,omitzero"`
 	// AlsoIn lists the other buckets to which the nodes had uploaded all the samples before.
 	AlsoIn Buckets `json:"also_in,omitzero"`
+	// Inputs lists all local blocks from which the samples come, or is empty.
+	Inputs []Input `json:"inputs,omitempty"`
 }
 
 // ReturnMs is the time within which a cluster can return to a former bucket without missing its repeated uploads.

@@ -2,6 +2,7 @@ package catalogue
 
 import (
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"context"
 	"encoding/json"
@@ -46,6 +47,7 @@ func (c *Cache) upload(ctx context.Context, listedMs int64, data []byte) error {
 	if err != nil {
 		return err
 	}
+	c.other.Store(nil)
 	for _, old := range former {
 		if old != name && c.Bucket.Delete(ctx, old) != nil {
 			break
@@ -117,8 +119,19 @@ func (c *Cache) load(ctx context.Context, name string) error {
 	if err != nil {
 		return fmt.Errorf("decode %s: %w; %w", name, err, errReplaceable)
 	}
-	if c.Instance == nil || cat.Instance <= c.Instance() {
-		c.keep(cat, data)
+	old := cmp.Or(c.Latest(), cat)
+	ofCopy := c.Instance != nil && cat.Instance > c.Instance()
+	ofPredecessor := c.Instance != nil && cat.Instance != 0 && cat.Instance < c.Instance()
+	moved := old.Locations != cat.Locations
+	// A predecessor that still runs does not know this instance's losses, nor its blocks in another bucket.
+	knowsLess := ofPredecessor && old.Instance == c.Instance() && (moved || len(old.Losses) > 0)
+	switch {
+	case ofCopy, knowsLess:
+		c.other.Store(cat)
+	case c.keep(cat, data):
+		c.other.Store(nil)
+	case moved, old.Instance != cat.Instance:
+		c.other.Store(cat)
 	}
 	return nil
 }

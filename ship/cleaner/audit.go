@@ -131,6 +131,7 @@ func (p *Cleaner) newAudit(ctx context.Context, st *state.State, former *catalog
 	return &ship.Audit{
 		LostOnNodes: health.CoverageOf(st, p.cfg.Cluster.Health(), now.UnixMilli()).Losses(),
 		State:       st,
+		Other:       p.cfg.Catalogue.Other(),
 		Former:      former,
 		Members:     members,
 		Locations:   locations,

@@ -108,7 +108,9 @@ func (g Group) finish(ctx context.Context, w *blockdir.Writer) (promtsdb.BlockMe
 		return meta, err
 	}
 	var samples uint64
+	var inputs []promtsdb.BlockMeta
 	for _, in := range g {
+		inputs = append(inputs, in.BlockMeta)
 		samples += in.Stats.NumSamples
 	}
 	if meta.Stats.NumSamples < samples {
@@ -116,6 +118,7 @@ func (g Group) finish(ctx context.Context, w *blockdir.Writer) (promtsdb.BlockMe
 	}
 	meta.MinTime = min(meta.MinTime, g[0].MinTime)
 	meta.MaxTime = max(meta.MaxTime, g[len(g)-1].MaxTime)
+	blockdir.MarkOriginals(&meta, inputs...)
 	if blockdir.Fetched.Is(g[0].BlockMeta) {
 		blockdir.Fetched.Mark(&meta)
 	}
