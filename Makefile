@@ -102,6 +102,11 @@ life: ## simulate days of faults on a virtual clock; SEEDS=2 SEED=1 DAYS=7 JOBS=
 	$(GO) test -vet=off -c -o $(BUILD)/life ./scripts/life
 	seq $(or $(SEED),1) $$(($(or $(SEED),1) + $(or $(SEEDS),2) - 1)) | GOMAXPROCS=1 GODEBUG=madvdontneed=0 xargs -P $(or $(JOBS),2) -I{} $(BUILD)/life -test.v -seed {} $(or $(LIFE_$(or $(MODE),faults)),$(error MODE must be faults or calm)) $(LIFE)
 
+.PHONY: bucket-model
+bucket-model: ## check the reports of losses in random histories of a bucket; SEEDS=2000 SEED=1; STEPS=backlog,vanish,days replaces the seeds' steps; LOGS=1
+	$(GO) test -vet=off -c -o $(BUILD)/bucketmodel ./scripts/bucketmodel
+	$(if $(wildcard /dev/shm),TMPDIR=/dev/shm) GOMAXPROCS=1 GODEBUG=madvdontneed=0 $(BUILD)/bucketmodel -test.v -test.run RandomHistories -seeds $(or $(SEEDS),2000) -seed $(or $(SEED),1) -steps '$(STEPS)' $(if $(LOGS),-logs)
+
 .PHONY: long-race
 long-race: ## run the short simulations and the PromQL corpus with the race detector
 	@scripts/toolchain.sh

@@ -132,6 +132,30 @@ func TestTheModelNeedsEachRule(t *testing.T) {
 	}
 }
 
+// TestTheBucketModelNeedsEachProof replaces a proof with a guess, and expects the model of the bucket to fail.
+func TestTheBucketModelNeedsEachProof(t *testing.T) {
+	for name, bug := range map[string]struct{ file, correct, broken string }{
+		"a copy skips the original's uploads": {
+			"cmd/muster/holdings/record.go", "return !r.uploaders.has(u)",
+			"return r.inOutage(u.Period())",
+		},
+		"a compaction of its neighbors ends a loss": {
+			"ship/lossproof.go", "return matchesDigest(outer, []catalogue.Block{*b}) ||",
+			"return outer.Sources >= b.Sources ||",
+		},
+		"a final deletion turns off the count": {
+			"ship/lossproof.go", "if sum.equals(l) {",
+			"if sum.equals(l) || (sum.samples > 0 && DeletionsOf(a.tenant).LastFinal() != 0 && a.State.ExpiredBefore(a.tenant, l.NoticedMs) <= l.MinTime) {",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			out, err := testWithBug(t, bug.file, bug.correct, bug.broken, "-failfast", "../bucketmodel")
+			require.Error(t, err, "the bug was not noticed")
+			require.Contains(t, string(out), "a complete result lacks an uploaded sample")
+		})
+	}
+}
+
 // TestEachSafeguardHasATest disables a safeguard, and expects the tests of its package to fail.
 func TestEachSafeguardHasATest(t *testing.T) {
 	for name, bug := range map[string]struct{ file, correct, broken, pkg, test string }{

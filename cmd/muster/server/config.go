@@ -94,6 +94,7 @@ type Config struct {
 	Purge            PurgeConfig
 	Merges           tsdb.MergeSchedule
 	ChunkFileBytes   int64           // size of the chunk files of a block; see tsdb.Config
+	BallastBytes     int64           // disk space reserved for Raft; see cluster.Config
 	ProcessLimits    *oslimit.Limits // OS resource limits shared by all nodes in one process
 	// MemoryInUse replaces the write path's measurement of memory use; see admit.Config.
 	MemoryInUse func(collect bool) int64
