@@ -154,12 +154,19 @@ func (c *Cache) StoredHeader(ctx context.Context) (*Header, error) {
 		return nil, err
 	}
 	defer body.Close()
-	const maxHeaderBytes = 1 << 20
-	start, err := io.ReadAll(io.LimitReader(body, maxHeaderBytes))
+	const usualHeaderBytes = 1 << 20
+	start, err := io.ReadAll(io.LimitReader(body, usualHeaderBytes))
 	if err != nil {
 		return nil, err
 	}
-	return decodeHeader(start), nil
+	if h := decodeHeader(start); h != nil {
+		return h, nil
+	}
+	rest, err := io.ReadAll(body) // the header holds all losses
+	if err != nil {
+		return nil, err
+	}
+	return decodeHeader(append(start, rest...)), nil
 }
 
 func decodeHeader(data []byte) (h *Header) {
