@@ -56,6 +56,7 @@ type tenantAudit struct {
 
 	expected   map[ulid.ULID]catalogue.Block // the blocks that were known before the listing
 	faulty     map[ulid.ULID]bool            // the missing and damaged blocks
+	inputs     map[catalogue.Input]bool      // caches intactInputs
 	leftBehind []catalogue.LeftBehind
 }
 

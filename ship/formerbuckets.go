@@ -37,8 +37,10 @@ func (l *Ledger) leave(bucketID string) error {
 			shipped = append(shipped, e.Block)
 		}
 	}
-	if len(shipped) > 0 {
-		l.former = append(l.former, formerBucket{bucketID, sortedIDs(shipped)})
+	left := formerBucket{bucketID, sortedIDs(shipped)}
+	isRecorded := slices.ContainsFunc(l.former, func(f formerBucket) bool { return f.ID == left.ID && slices.Equal(f.Blocks, left.Blocks) })
+	if len(shipped) > 0 && !isRecorded {
+		l.former = append(l.former, left)
 		l.former = l.former[max(0, len(l.former)-maxFormerBuckets):]
 	}
 	former := l.former

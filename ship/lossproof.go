@@ -49,18 +49,24 @@ func (a *tenantAudit) hasSourcesOf(ctx context.Context, b *catalogue.Block) (boo
 // hasInputsOf reports whether intact blocks have all samples of the local blocks from which b was built. Unlike a
 // fingerprint or a count, this proof outlasts late samples, compactions and erasures.
 func (a *tenantAudit) hasInputsOf(b *catalogue.Block) bool {
-	open := slices.Clone(b.Inputs)
-	for i := 0; i < len(a.blocks) && len(open) > 0; i++ {
-		other := &a.blocks[i]
-		if other.Marked || !a.counts(other) || a.faulty[other.ID] || a.listed.IsCopy(other.Author) {
+	if a.inputs == nil {
+		a.inputs = a.intactInputs()
+	}
+	return len(b.Inputs) > 0 && !slices.ContainsFunc(b.Inputs, func(in catalogue.Input) bool { return !a.inputs[in.Whole()] })
+}
+
+func (a *tenantAudit) intactInputs() map[catalogue.Input]bool {
+	inputs := map[catalogue.Input]bool{}
+	for i := range a.blocks {
+		b := &a.blocks[i]
+		if b.Marked || !a.counts(b) || a.faulty[b.ID] || a.listed.IsCopy(b.Author) {
 			continue
 		}
-		open = slices.DeleteFunc(open, func(in catalogue.Input) bool {
-			_, found := slices.BinarySearch(other.Inputs, in.Whole())
-			return found
-		})
+		for _, in := range b.Inputs {
+			inputs[in] = true
+		}
 	}
-	return len(b.Inputs) > 0 && len(open) == 0
+	return inputs
 }
 
 // isMadeFrom reports whether outer has all sources of b. The catalogue has only their digest, so unless outer names b,
@@ -145,10 +151,8 @@ func (s blockSum) equals(l *catalogue.Loss) bool {
 	return s.samples > 0 && s.samples == l.Samples && s.span == l.Period()
 }
 
-// disjoint returns the tenant's intact blocks of a loss's time that match keep. Of overlapping blocks, only the largest
-// counts.
-func (a *tenantAudit) disjoint(l *catalogue.Loss, keep func(*catalogue.Block) bool) (counted []catalogue.Block) {
-	var all []catalogue.Block
+// intact returns the tenant's intact blocks of a loss's time that match keep.
+func (a *tenantAudit) intact(l *catalogue.Loss, keep func(*catalogue.Block) bool) (all []catalogue.Block) {
 	for i := range a.blocks {
 		b := &a.blocks[i]
 		if b.Owner != a.tenant.GetIncarnation() || b.Resolution > 0 || !b.Period().Touches(l.Period()) {
@@ -159,6 +163,12 @@ func (a *tenantAudit) disjoint(l *catalogue.Loss, keep func(*catalogue.Block) bo
 			all = append(all, *b)
 		}
 	}
+	return all
+}
+
+// disjoint is like intact, but of overlapping blocks, only the largest counts.
+func (a *tenantAudit) disjoint(l *catalogue.Loss, keep func(*catalogue.Block) bool) (counted []catalogue.Block) {
+	all := a.intact(l, keep)
 	slices.SortStableFunc(all, func(x, y catalogue.Block) int { return cmp.Compare(y.Samples, x.Samples) })
 	for _, b := range all {
 		if !slices.ContainsFunc(counted, func(o catalogue.Block) bool { return o.Form == b.Form && o.Period().Touches(b.Period()) }) {
@@ -189,6 +199,11 @@ func (a *tenantAudit) isUploadedAgain(l *catalogue.Loss) bool {
 			return true
 		}
 	}
+	// Nodes that change the bucket one after another each upload other series of the same time.
+	shards := sumOf(a.intact(l, func(b *catalogue.Block) bool { return b.Again && !b.Marked && isWithin(b) }))
+	if shards.isComparable(l) && shards.equals(l) {
+		return true
+	}
 	uploads := a.disjoint(l, func(b *catalogue.Block) bool {
 		if b.Again {
 			isLater := b.FirstMs > l.LastMs || (b.FirstMs == l.LastMs && !b.Marked) // a marked block may be its input
@@ -207,6 +222,9 @@ func (a *tenantAudit) isUploadedAgain(l *catalogue.Loss) bool {
 		return false
 	}
 	erased := a.erasedOnNodes(l, uploads)
+	if l.Compacted && l.Fingerprint == 0 && sum.samples+erased != l.Samples {
+		erased = 0 // without Content, the block may already have lacked the erased samples
+	}
 	differs := erased == 0 && sum.samples == l.Samples && sum.isComparable(l)
 	return !differs && sum.samples+erased >= max(l.Samples, 1)
 }

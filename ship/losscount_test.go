@@ -1,0 +1,32 @@
+package ship
+
+import (
+	"testing"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/tsdb/erase"
+)
+
+// The output of a Thanos Compactor does not record whether its inputs were erased.
+func TestAnEarlierErasureExplainsNoShortfallOfACompactorsBlock(t *testing.T) {
+	for name, c := range map[string]struct {
+		uploaded uint64
+		lost     int
+	}{
+		"erased before, and all uploaded":  {240, 0},
+		"erased before, and late samples":  {250, 0},
+		"erased before, and half uploaded": {120, 240},
+		"erased afterwards":                {40, 0},
+	} {
+		b := newProofBed(t)
+		lost := b.block(0, 4, 240, idsAt(1, 2))
+		b.lostSamples(lost)
+		again := b.block(0, 4, c.uploaded, idsAt(uint64(10*hour)))
+		again.Content = catalogue.Content{Again: true, Fingerprint: 7, Filtered: 5}
+		b.report.Erased = map[ulid.ULID][]erase.Count{lost.ID: {{Final: 5, Samples: 200}}}
+		require.Equal(t, c.lost, b.lostSamples(again), name)
+	}
+}
