@@ -30,3 +30,15 @@ func TestAnEarlierErasureExplainsNoShortfallOfACompactorsBlock(t *testing.T) {
 		require.Equal(t, c.lost, b.lostSamples(again), name)
 	}
 }
+
+func TestAJoinedLossGetsAnIDForItsWithdrawal(t *testing.T) {
+	b := newProofBed(t)
+	b.lostSamples()
+	b.Former.Losses["a"] = []catalogue.Loss{{Block: catalogue.Block{Tenant: "a", Owner: 1, Imported: true, MaxTime: hour}, NoticedMs: 1, FinalMs: 2}}
+	b.lostSamples()
+	named := b.Former.Losses["a"]
+	require.NotZero(t, named[0].ID)
+	require.EqualValues(t, 2, named[0].FinalMs, "it stays accepted")
+	b.lostSamples()
+	require.Equal(t, named, b.Former.Losses["a"])
+}

@@ -209,7 +209,6 @@ func (a *tenantAudit) joinOldest(losses []catalogue.Loss) []catalogue.Loss {
 	losses = slices.DeleteFunc(losses, isWithdrawn)
 	for len(losses) > maxAcceptedLosses && isJoinable(losses[0]) && isJoinable(losses[1]) {
 		first, second := losses[0], losses[1]
-		// No block can return under the zero ID, so the joined loss stays.
 		losses[1].Block = catalogue.Block{
 			Tenant:   first.Tenant,
 			Owner:    a.tenant.GetIncarnation(),
@@ -218,6 +217,12 @@ func (a *tenantAudit) joinOldest(losses []catalogue.Loss) []catalogue.Loss {
 			MaxTime:  max(first.MaxTime, second.MaxTime),
 		}
 		losses = losses[1:]
+	}
+	// No block can return under a new ID, so a joined loss stays until it is withdrawn. Release 0.7.0 left the ID zero.
+	for i := range losses {
+		if losses[i].ID.IsZero() {
+			losses[i].ID = ulid.Make()
+		}
 	}
 	return append(losses, withdrawn...)
 }

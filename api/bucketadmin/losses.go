@@ -71,7 +71,7 @@ func readWithdrawal(r *http.Request) (req admin.LossWithdrawal, _ error) {
 	}
 	for i, text := range req.Blocks {
 		id, err := ulid.ParseStrict(text)
-		if err != nil || id.IsZero() { // joined losses have the zero ID
+		if err != nil || id.IsZero() {
 			return req, admin.BadInput("blocks", "invalid block ID %s", state.Quote(text))
 		}
 		req.Blocks[i] = id.String()
