@@ -2,6 +2,7 @@ package admin
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/muster-metrics/muster/cluster/state"
@@ -35,7 +36,9 @@ func compactionLag(c *clusterpb.Compaction, now int64) time.Duration {
 }
 
 func compactionStatusOf(healths []*clusterpb.Health, now int64) *CompactionStatus {
-	if len(compaction.ReadyNodes(healths)) == 0 {
+	// A node that is not ready may only be waiting, as after an upgrade from release 0.6.0.
+	compacts := func(h *clusterpb.Health) bool { return compactionOf(h) != nil && compactionOf(h).GetDenied() == "" }
+	if !slices.ContainsFunc(healths, compacts) {
 		return nil
 	}
 	out := &CompactionStatus{}

@@ -62,6 +62,7 @@ func TestAFirstClaimWaitsForTheNextCatalogueOfAnOldRelease(t *testing.T) {
 				b.awaitListing()
 				require.Zero(t, b.marks())
 				require.NotContains(t, b.alarms(0), "bucket")
+				require.Contains(t, b.cli(0, "cluster", "status", "-o", "json"), `"pending_jobs"`)
 				then(b)
 			})
 		})
