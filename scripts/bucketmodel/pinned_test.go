@@ -18,6 +18,7 @@ var pinned = []struct {
 	{"a deletion and a partial second upload", 7, "backlog,delete,days,disk,minutes,expire"},
 	{"a backup from before a loss and a take-over", 342, "backlog,vanish,return,restore,import,vanish,switch,restore"},
 	{"a newer catalogue of a predecessor", 349, "backlog,switch,move,upload,vanish,import,upload,switch,upload,return"},
+	{"a newer catalogue of a copy in the former bucket", 1410, "backlog,copy,switch,days,minutes,vanish,copy,backlog,upload,delete,expire"},
 	{"a second upload with late samples", 74, "backlog,upload,return,upload,vanish,delete,undo,import,vanish,days"},
 	{"a lost erasure", 506, "backlog,upload,upload,upload,delete,vanish,import,undo,minutes,minutes"},
 	{"a lost upload without a record", 1063, "backlog,move,copy,import,upload,delete,switch,vanish,errors,switch"},

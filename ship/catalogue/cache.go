@@ -33,7 +33,7 @@ const (
 )
 
 // Cache holds a node's copy of the catalogue. It is safe for concurrent use. Its exported fields must be
-// set before the first call, and only Doubt, Instance and Timing are optional.
+// set before the first call, and only Doubt, Instance, ListsAlone and Timing are optional.
 type Cache struct {
 	Bucket objstore.Bucket
 	// Path is the file that keeps the catalogue across restarts.
@@ -46,8 +46,10 @@ type Cache struct {
 	Doubt func(c *Catalogue, tenant string) error
 	// Instance returns the instance of the cluster. The catalogues of its copies never become Latest.
 	Instance func() int64
-	Timing   timing.Timing
-	Log      *slog.Logger
+	// ListsAlone reports whether no other member can write a catalogue.
+	ListsAlone func() bool
+	Timing     timing.Timing
+	Log        *slog.Logger
 
 	savedMs int64 // see SavedMs
 	latest  atomic.Pointer[Catalogue]

@@ -121,10 +121,9 @@ func (c *Cache) load(ctx context.Context, name string) error {
 	}
 	old := cmp.Or(c.Latest(), cat)
 	ofCopy := c.Instance != nil && cat.Instance > c.Instance()
-	ofPredecessor := c.Instance != nil && cat.Instance != 0 && cat.Instance < c.Instance()
 	moved := old.Locations != cat.Locations
-	// A predecessor that still runs does not know this instance's losses, nor its blocks in another bucket.
-	knowsLess := ofPredecessor && old.Instance == c.Instance() && (moved || len(old.Losses) > 0)
+	// Another instance does not know this instance's losses, nor its blocks in another bucket.
+	knowsLess := c.isFromOtherInstance(cat, old) && (moved || len(old.Losses) > 0)
 	switch {
 	case ofCopy, knowsLess:
 		c.other.Store(cat)
@@ -134,6 +133,17 @@ func (c *Cache) load(ctx context.Context, name string) error {
 		c.other.Store(cat)
 	}
 	return nil
+}
+
+// isFromOtherInstance reports whether another instance has written a newer catalogue. Two copies of a data directory
+// can have the same number.
+func (c *Cache) isFromOtherInstance(cat, old *Catalogue) bool {
+	isSame := cat.ListedMs == old.ListedMs && cat.Instance == old.Instance && cat.Locations == old.Locations && cat.Revision == old.Revision
+	if c.Instance == nil || isSame || cat.ListedMs < old.ListedMs {
+		return false
+	}
+	ofPredecessor := cat.Instance != 0 && cat.Instance < old.Instance && old.Instance == c.Instance()
+	return ofPredecessor || (c.ListsAlone != nil && c.ListsAlone())
 }
 
 // StoredHeader returns the header of the catalogue in the bucket, or nil if there is no valid one.

@@ -17,6 +17,11 @@ func (n *Node) newCatalogue() {
 		Timing:   n.cfg.Timing,
 		Log:      n.component("ship"),
 		Now:      func() time.Time { return n.Cluster.Time() },
+		ListsAlone: func() bool {
+			st := n.Cluster.State()
+			isSingle := len(st.Members()) == 1 && st.Member(n.cfg.Name) != nil
+			return isSingle || st.Cluster().GetBucketClaim().GetOther() != nil
+		},
 		Doubt: func(c *catalogue.Catalogue, tenant string) error {
 			if err := n.claim.Doubt(); err != nil {
 				return err
