@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
@@ -58,9 +57,7 @@ func (s *Shipper) contentOfUpload(ctx context.Context, dir string, j job, of bui
 	}
 	hasAll := len(of.parts) == 1 && !slices.ContainsFunc(of.inputs, func(in input) bool { return in.Shipped || in.voteOnly })
 	for i, in := range slices.DeleteFunc(slices.Clone(of.inputs), func(in input) bool { return in.voteOnly }) {
-		for id := range strings.FieldsSeq(cmp.Or(in.Originals, in.ID.String())) {
-			c.Inputs = append(c.Inputs, catalogue.InputOf(id, hasAll && !in.Longer))
-		}
+		c.Inputs = append(c.Inputs, in.originalsIn(j.Window, hasAll)...)
 		if i == 0 {
 			c.AlsoIn = in.AlsoIn
 		}
@@ -70,6 +67,21 @@ func (s *Shipper) contentOfUpload(ctx context.Context, dir string, j job, of bui
 	c.Inputs = catalogue.JoinInputs(c.Inputs)
 	c.Fingerprint, err = fingerprintOf(ctx, dir, func() { s.progress.Add(1) })
 	return c, err
+}
+
+// originalsIn returns an input's entries in the Content.Inputs of a window's upload. hasAll is true if the upload has all
+// the input's samples of the window.
+func (in input) originalsIn(w Window, hasAll bool) (out []catalogue.Input) {
+	originals := blockdir.ParseOriginals(in.Originals)
+	if originals == nil {
+		return []catalogue.Input{catalogue.InputOf(in.ID.String(), hasAll && !in.Longer)}
+	}
+	for _, o := range originals {
+		if !in.Longer || w.overlaps(o.MinTime, o.MaxTime) {
+			out = append(out, catalogue.InputOf(o.ID, hasAll && w.contains(Part{o.MinTime, o.MaxTime})))
+		}
+	}
+	return out
 }
 
 // describeOutput sets the Content and Author of a rewrite, whose files are in dir.

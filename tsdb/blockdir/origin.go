@@ -1,6 +1,7 @@
 package blockdir
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -30,29 +31,49 @@ func (o Origin) Is(meta promtsdb.BlockMeta) bool {
 const (
 	// originalsHint precedes the result of Originals.
 	originalsHint = "muster-originals:"
-	// maxOriginals is the number of IDs above which a merged block counts as an original. It fits a day of blocks.
+	// maxOriginals is the number of blocks above which a merged block counts as an original. It fits a day of blocks.
 	maxOriginals = 32
 )
 
-// Originals returns the space-separated IDs of the local blocks that merges and erasures have turned into a block, or
-// else its own ID.
+// Original is a local block as it was before any merge or erasure. MaxTime is exclusive.
+type Original struct {
+	ID               string
+	MinTime, MaxTime int64
+}
+
+// originalFormat is the form of an Original in a list that is separated by spaces.
+const originalFormat = "%d,%d,%s"
+
+// ParseOriginals decodes a result of Originals, and returns nil if it is invalid.
+func ParseOriginals(list string) (all []Original) {
+	for text := range strings.FieldsSeq(list) {
+		var o Original
+		if _, err := fmt.Sscanf(text, originalFormat, &o.MinTime, &o.MaxTime, &o.ID); err != nil {
+			return nil
+		}
+		all = append(all, o)
+	}
+	return all
+}
+
+// Originals lists the local blocks that merges and erasures have turned into a block, or else the block itself.
 func Originals(meta promtsdb.BlockMeta) string {
 	for _, hint := range meta.Compaction.Hints {
-		if ids, found := strings.CutPrefix(hint, originalsHint); found {
-			return ids
+		if list, found := strings.CutPrefix(hint, originalsHint); found {
+			return list
 		}
 	}
-	return meta.ULID.String()
+	return fmt.Sprintf(originalFormat, meta.MinTime, meta.MaxTime, meta.ULID)
 }
 
 // MarkOriginals records that a block has exactly the samples of the inputs that are not deleted.
 func MarkOriginals(meta *promtsdb.BlockMeta, inputs ...promtsdb.BlockMeta) {
-	var ids []string
+	var list []string
 	for _, in := range inputs {
-		ids = append(ids, strings.Fields(Originals(in))...)
+		list = append(list, strings.Fields(Originals(in))...)
 	}
-	hint := originalsHint + strings.Join(ids, " ")
-	if len(ids) <= maxOriginals && !slices.Contains(meta.Compaction.Hints, hint) {
+	hint := originalsHint + strings.Join(list, " ")
+	if len(list) <= maxOriginals && !slices.Contains(meta.Compaction.Hints, hint) {
 		meta.Compaction.Hints = append(meta.Compaction.Hints, hint)
 	}
 }
