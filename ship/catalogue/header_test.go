@@ -13,7 +13,7 @@ func TestAHeaderWithManyLossesIsFound(t *testing.T) {
 	losses := make([]Loss, 1200)
 	for i := range losses {
 		for range maxInputs {
-			losses[i].Inputs = append(losses[i].Inputs, InputOf(ulid.Make(), true))
+			losses[i].Inputs = append(losses[i].Inputs, InputOf(ulid.Make().String(), true))
 		}
 	}
 	data, err := New(Header{Instance: 7, Losses: map[string][]Loss{"a": losses}}, nil).encode()
