@@ -150,7 +150,7 @@ func (a *tenantAudit) sourcesOf(ctx context.Context, b *catalogue.Block) (catalo
 	return m, err
 }
 
-// hasReplacement reports whether a listed block that is not a copy's has the sources of b, as has decides.
+// hasReplacement reports whether a listed block that no copy has reduced has the sources of b, as has decides.
 func (a *tenantAudit) hasReplacement(ctx context.Context, b *catalogue.Block, has func(outer catalogue.Meta) bool) (bool, error) {
 	// A Thanos Compactor's output from the same inputs lacks the IDs of rewrites, and so has fewer sources.
 	inner := *b
@@ -158,7 +158,7 @@ func (a *tenantAudit) hasReplacement(ctx context.Context, b *catalogue.Block, ha
 	for i := range a.blocks {
 		other := &a.blocks[i]
 		inFavorOfB := other.Marked && !other.Precedes(b)
-		if other.ID == b.ID || other.Resolution > 0 || !mayReplace(other, &inner) || inFavorOfB || a.listed.IsCopy(other.Author) {
+		if other.ID == b.ID || other.Resolution > 0 || !mayReplace(other, &inner) || inFavorOfB || a.isErasedByCopy(other) {
 			continue
 		}
 		outer, err := a.sourcesOf(ctx, other)

@@ -112,6 +112,9 @@ func (t *tenantRewriter) describeOutput(ctx context.Context, m *Meta, dir string
 	if shrunk && !own.IsCopy(m.Author) && slices.ContainsFunc(inputs, hasDeleted) {
 		m.Author = t.of.Instance
 	}
+	if m.Author != 0 {
+		c.ErasedBy = t.of.Deletions.erasedBy(inputs)
+	}
 	if shrunk || !allKnown {
 		c.Fingerprint, err = fingerprintOf(ctx, dir, func() {})
 	}

@@ -59,7 +59,7 @@ func (a *tenantAudit) intactInputs() map[catalogue.Input]bool {
 	inputs := map[catalogue.Input]bool{}
 	for i := range a.blocks {
 		b := &a.blocks[i]
-		if b.Marked || !a.counts(b) || a.faulty[b.ID] || a.listed.IsCopy(b.Author) {
+		if b.Marked || !a.counts(b) || a.faulty[b.ID] || a.isErasedByCopy(b) {
 			continue
 		}
 		for _, in := range b.Inputs {

@@ -199,3 +199,19 @@ func TestLocalBlocksEndALossOnlyIfAllAreUploadedWhole(t *testing.T) {
 	}
 	require.Empty(t, catalogue.JoinInputs([]catalogue.Input{whole(0)}, nil), "a block of release 0.7.0 has unknown inputs")
 }
+
+func TestAnErasureByACopyEndsALossOnlyForTheSameFinalDeletion(t *testing.T) {
+	b := newProofBed(t)
+	ids := idsAt(1, 2)
+	erased := b.block(0, 2, 200, ids)
+	erased.Author = 2
+	erased.ErasedBy = []uint64{Deletion{Selectors: [][]Matcher{}, EndMs: hour}.hash()}
+	lostWith := func(d *clusterpb.SeriesDeletion) int {
+		b.tenant.Deletions = &clusterpb.SeriesDeletions{Records: []*clusterpb.SeriesDeletion{d}}
+		return b.lostSamples(erased)
+	}
+	require.Zero(t, b.lostSamples(b.block(0, 2, 240, ids[:1])))
+	require.Equal(t, 240, lostWith(&clusterpb.SeriesDeletion{EndMs: 1, Final: 1}))
+	require.Equal(t, 240, lostWith(&clusterpb.SeriesDeletion{EndMs: hour}))
+	require.Zero(t, lostWith(&clusterpb.SeriesDeletion{EndMs: hour, Final: 1}))
+}

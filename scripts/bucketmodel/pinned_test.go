@@ -21,6 +21,7 @@ var pinned = []struct {
 	{"a newer catalogue of a copy in the former bucket", 1410, "backlog,copy,switch,days,minutes,vanish,copy,backlog,upload,delete,expire"},
 	{"a second upload with late samples", 74, "backlog,upload,return,upload,vanish,delete,undo,import,vanish,days"},
 	{"a second upload from a merged local block", 268, "backlog,vanish,minutes,import,delete,vanish,import,upload,vanish,backlog,expire"},
+	{"an erasure of shared deletions by a copy", 1850, "backlog,upload,disk,delete,switch,delete,upload,move,days,move,expire"},
 	{"a lost erasure", 506, "backlog,upload,upload,upload,delete,vanish,import,undo,minutes,minutes"},
 	{"a lost upload without a record", 1063, "backlog,move,copy,import,upload,delete,switch,vanish,errors,switch"},
 	{"merged local blocks in the wrong bucket", 1447, "backlog,errors,switch,days,vanish,minutes,days,switch"},

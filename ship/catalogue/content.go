@@ -19,6 +19,8 @@ type Content struct {
 	AlsoIn Buckets `json:"also_in,omitzero"`
 	// Inputs lists all local blocks from which the samples come, or is empty.
 	Inputs []Input `json:"inputs,omitempty"`
+	// ErasedBy has a hash of each deletion that the rewrites of a block with an Author have applied, or is empty.
+	ErasedBy []uint64 `json:"erased_by,omitempty"`
 }
 
 // ReturnMs is the time within which a cluster can return to a former bucket without missing its repeated uploads.
