@@ -1,6 +1,7 @@
 package ship
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/oklog/ulid/v2"
@@ -41,4 +42,25 @@ func TestAJoinedLossGetsAnIDForItsWithdrawal(t *testing.T) {
 	require.EqualValues(t, 2, named[0].FinalMs, "it stays accepted")
 	b.lostSamples()
 	require.Equal(t, named, b.Former.Losses["a"])
+}
+
+// The entries of release 0.6.0 have neither a digest nor a number of samples, so they add nothing to a sum.
+func TestNeighborsDoNotEndALossWithoutADigest(t *testing.T) {
+	for name, author := range map[string]int64{"a compaction": 0, "a copy's compaction": 2} {
+		t.Run(name, func(t *testing.T) {
+			b, ids := newProofBed(t), idsAt(1, 2, 3, 4, 5, 6)
+			first, middle, last := b.block(0, 2, 240, ids[:2]), b.block(2, 4, 240, ids[2:4]), b.block(4, 6, 240, ids[4:])
+			middle.Digest = 0
+			middle.Samples = 0
+			b.lostSamples(first, middle, last)
+			b.lostSamples(first, last)
+			require.Len(t, b.Former.LossesOf("a"), 1)
+
+			merged := b.block(0, 6, 480, slices.Concat(ids[:2], ids[4:]))
+			merged.Author = author
+			b.lostSamples(merged)
+			require.Len(t, b.Former.LossesOf("a"), 1)
+			require.Equal(t, middle.ID, b.Former.LossesOf("a")[0].ID)
+		})
+	}
 }

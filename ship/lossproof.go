@@ -75,7 +75,7 @@ func (a *tenantAudit) isMadeFrom(outer catalogue.Meta, b *catalogue.Block) bool 
 	if outer.Has(b.ID) || slices.Contains(outer.Ancestors, b.ID) {
 		return true
 	}
-	if !b.Compacted {
+	if !b.Compacted || b.Digest == 0 { // the entries of release 0.6.0 have no digest
 		return false
 	}
 	// The sources of neighbors may have been created between those of b.
@@ -96,7 +96,7 @@ func matchesDigest(outer catalogue.Meta, inputs []catalogue.Block) bool {
 // isPlainMerge reports whether a copy's block has exactly the sources and samples of b and its neighbors. Release 0.7.0
 // also names an author if a compaction has removed nothing.
 func (a *tenantAudit) isPlainMerge(outer, b *catalogue.Block) bool {
-	if !mayReplace(outer, b) {
+	if b.Digest == 0 || !mayReplace(outer, b) {
 		return false
 	}
 	inputs := a.formerWithin(outer)
