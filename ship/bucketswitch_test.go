@@ -71,3 +71,18 @@ func TestFailedAttemptsToLeaveABucketKeepTheFormerBuckets(t *testing.T) {
 	require.NoError(t, l.leave("second"))
 	require.EqualValues(t, "first second", l.alsoIn(shipped.Block, "third"))
 }
+
+// An operator has copied a repeated upload from a mistyped bucket into the right bucket.
+func TestAnUploadThatIsCopiedToItsFormerBucketEndsALossForGood(t *testing.T) {
+	b := newProofBed(t)
+	b.BucketID = "right"
+	original, copied := b.block(0, 2, 240, idsAt(1)), b.block(0, 2, 240, idsAt(2))
+	original.Fingerprint = 7
+	copied.Content = catalogue.Content{Fingerprint: 7, Again: true, AlsoIn: "right"}
+	require.Zero(t, b.lostSamples(original, copied))
+	require.Zero(t, b.lostSamples(copied))
+
+	b.report.AppliedMs = 0 // the node has not seen the next listing
+	require.Zero(t, b.lostSamples(copied), "the loss has returned")
+	require.Equal(t, 240, b.lostSamples(), "the only copy has vanished")
+}

@@ -63,6 +63,15 @@ func (l *Ledger) alsoIn(block ulid.ULID, current string) (in catalogue.Buckets) 
 	return in
 }
 
+// expectCopiedUploads removes the listed bucket from the AlsoIn of its own blocks, which an operator has copied there.
+// The audit then misses such a block like any other, and does not leave behind the blocks that it replaces.
+func (a *tenantAudit) expectCopiedUploads() {
+	for i := range a.blocks {
+		b := &a.blocks[i]
+		b.AlsoIn = b.AlsoIn.Without(a.BucketID)
+	}
+}
+
 // resumeLeftBehind returns the blocks that were left behind in the listed bucket, and keeps those of other buckets.
 func (a *tenantAudit) resumeLeftBehind() (expected []catalogue.Block) {
 	for _, b := range cmp.Or(a.Former, &catalogue.Catalogue{}).LeftBehind[a.tenant.GetId()] {

@@ -26,6 +26,7 @@ func (a *tenantAudit) findLosses(ctx context.Context, uploads []catalogue.Block)
 	for _, l := range a.Former.LossesOf(a.tenant.GetId()) {
 		former[l.ID] = l
 	}
+	a.expectCopiedUploads()
 	found := slices.Concat(a.missing(uploads), a.damaged(ctx, former))
 	a.faulty = map[ulid.ULID]bool{}
 	for _, l := range found {

@@ -73,6 +73,7 @@ func (b *proofBed) lostSamples(blocks ...catalogue.Block) (samples int) {
 	losses, err := a.findLosses(b.t.Context(), nil)
 	require.NoError(b.t, err)
 	c.Losses = map[string][]catalogue.Loss{"a": losses}
+	c.LeftBehind = map[string][]catalogue.LeftBehind{"a": a.leftBehind}
 	b.Former = c
 	for _, l := range losses {
 		samples += int(l.Samples)

@@ -57,6 +57,12 @@ func (s Buckets) Union(other Buckets) Buckets {
 	return Buckets(strings.Join(slices.Compact(ids), " "))
 }
 
+// Without returns the set without an ID.
+func (s Buckets) Without(id string) Buckets {
+	ids := slices.DeleteFunc(s.ids(), func(other string) bool { return other == id })
+	return Buckets(strings.Join(ids, " "))
+}
+
 // Intersect returns the IDs that are in both sets.
 func (s Buckets) Intersect(other Buckets) Buckets {
 	ids := slices.DeleteFunc(s.ids(), func(id string) bool { return !other.Has(id) })
