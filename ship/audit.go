@@ -58,12 +58,14 @@ type tenantAudit struct {
 	faulty     map[ulid.ULID]bool            // the missing and damaged blocks
 	inputs     map[catalogue.Input]bool      // caches intactInputs
 	leftBehind []catalogue.LeftBehind
+	emptied    []catalogue.Block
 }
 
 // run completes a catalogue that is not published yet. The inventory needs its Marker and Uploads.
 func (a *Audit) run(ctx context.Context, n *Inventory, c *catalogue.Catalogue) error {
 	c.Losses = map[string][]catalogue.Loss{}
 	c.LeftBehind = map[string][]catalogue.LeftBehind{}
+	c.Emptied = map[string][]catalogue.Block{}
 	c.Locations = a.checkedLocations()
 	c.Heard = map[string]int64{}
 	for node, heardMs := range cmp.Or(a.Former, c).Heard { // a former member may rejoin after a restore
@@ -104,6 +106,9 @@ func (a *Audit) run(ctx context.Context, n *Inventory, c *catalogue.Catalogue) e
 		defer mu.Unlock()
 		if len(one.leftBehind) > 0 {
 			c.LeftBehind[t.GetId()] = one.leftBehind
+		}
+		if len(one.emptied) > 0 {
+			c.Emptied[t.GetId()] = one.emptied
 		}
 		if len(losses) > 0 {
 			c.Losses[t.GetId()] = losses

@@ -55,6 +55,12 @@ func (s *Shipper) contentOfUpload(ctx context.Context, dir string, j job, of bui
 	for _, r := range j.filter.records {
 		c.Filtered = max(c.Filtered, r.Final)
 	}
+	applied := deletionsIn(j.filter.records)
+	span := catalogue.Block{MinTime: j.Window.MinTime, MaxTime: j.Window.MaxTime}
+	if s.cfg.Uploads != nil && slices.ContainsFunc(applied, func(d Deletion) bool { return d.isFinalFor(&span) }) {
+		c.FilteredBy = s.cfg.Uploads.instance()
+		c.ErasedBy = applied.erasedBy(span)
+	}
 	hasAll := len(of.parts) == 1 && !slices.ContainsFunc(of.inputs, func(in input) bool { return in.Shipped || in.voteOnly })
 	for i, in := range slices.DeleteFunc(slices.Clone(of.inputs), func(in input) bool { return in.voteOnly }) {
 		c.Inputs = append(c.Inputs, in.originalsIn(j.Window, hasAll)...)
@@ -89,14 +95,19 @@ func (t *tenantRewriter) describeOutput(ctx context.Context, m *Meta, dir string
 	c := catalogue.Content{Filtered: t.of.Deletions.LastFinal(), Again: true, AlsoIn: inputs[0].meta.Content.AlsoIn}
 	var samples uint64
 	var local [][]catalogue.Input
+	var blocks []catalogue.Block
 	allKnown := true
 	for _, in := range inputs {
 		from := in.meta.Content
 		local = append(local, from.Inputs)
+		block := in.Block
+		block.Content = from // a catalogue of release 0.7.0 lacks it
+		blocks = append(blocks, block)
 		samples += in.meta.Stats.NumSamples
 		allKnown = allKnown && from.Fingerprint != 0
 		c.Fingerprint += from.Fingerprint
 		c.Filtered = max(c.Filtered, from.Filtered)
+		c.FilteredBy = max(c.FilteredBy, from.FilteredBy)
 		c.Again = c.Again && from.Again
 		c.AlsoIn = c.AlsoIn.Intersect(from.AlsoIn)
 		m.Author = max(m.Author, in.Author)
@@ -112,8 +123,8 @@ func (t *tenantRewriter) describeOutput(ctx context.Context, m *Meta, dir string
 	if shrunk && !own.IsCopy(m.Author) && slices.ContainsFunc(inputs, hasDeleted) {
 		m.Author = t.of.Instance
 	}
-	if m.Author != 0 {
-		c.ErasedBy = t.of.Deletions.erasedBy(inputs)
+	if m.Author != 0 || c.FilteredBy != 0 {
+		c.ErasedBy = t.of.Deletions.erasedBy(blocks...)
 	}
 	if shrunk || !allKnown {
 		c.Fingerprint, err = fingerprintOf(ctx, dir, func() {})

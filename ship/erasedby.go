@@ -1,16 +1,24 @@
 package ship
 
 import (
+	"cmp"
 	"encoding/json"
 	"slices"
 
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/tsdb/deleted"
 )
 
-// maxErasedBy limits catalogue.Content.ErasedBy.
-const maxErasedBy = 16
+// A block that lacks deleted samples replaces another only for an instance that has the same deletions.
+
+const (
+	// maxErasedBy limits catalogue.Content.ErasedBy.
+	maxErasedBy = 16
+	// maxEmptied limits a tenant's entries in catalogue.Header.Emptied.
+	maxEmptied = 256
+)
 
 // hash identifies the samples that a deletion selects. Its ID cannot, because two instances may use the same ID.
 func (d Deletion) hash() uint64 {
@@ -18,15 +26,31 @@ func (d Deletion) hash() uint64 {
 	return xxhash.Sum64(text) >> 11 // 53 bits are exact in any JSON parser
 }
 
-// erasedBy returns the Content.ErasedBy of a rewrite that has applied the deletions.
-func (all Deletions) erasedBy(inputs []*download) (hashes []uint64) {
+// deletionsIn is the inverse of Deletions.compile.
+func deletionsIn(set deleted.Set) (all Deletions) {
+	for _, r := range set {
+		if len(all) == 0 || all[len(all)-1].ID != r.ID {
+			all = append(all, Deletion{ID: r.ID, Final: r.Final, StartMs: r.MinTime, EndMs: r.MaxTime})
+		}
+		selector := make([]Matcher, len(r.Matchers))
+		for i, m := range r.Matchers {
+			selector[i] = Matcher{m.Type, m.Name, m.Value}
+		}
+		last := &all[len(all)-1]
+		last.Selectors = append(last.Selectors, selector)
+	}
+	return all
+}
+
+// erasedBy returns the Content.ErasedBy of a block that has the inputs' samples without those of the final deletions.
+func (all Deletions) erasedBy(inputs ...catalogue.Block) (hashes []uint64) {
 	for _, in := range inputs {
-		if in.Author != 0 && len(in.meta.Content.ErasedBy) == 0 {
+		if (in.Author != 0 || in.FilteredBy != 0) && len(in.ErasedBy) == 0 {
 			return nil
 		}
-		hashes = append(hashes, in.meta.Content.ErasedBy...)
+		hashes = append(hashes, in.ErasedBy...)
 		for _, d := range all {
-			if d.isFinalFor(&in.Block) {
+			if d.isFinalFor(&in) {
 				hashes = append(hashes, d.hash())
 			}
 		}
@@ -42,12 +66,44 @@ func (all Deletions) erasedBy(inputs []*download) (hashes []uint64) {
 // isErasedByCopy reports whether a copy of the cluster may have removed samples from a block that this instance has not
 // deleted.
 func (a *tenantAudit) isErasedByCopy(b *catalogue.Block) bool {
-	if !a.listed.IsCopy(b.Author) {
-		return false
-	}
+	return a.listed.IsCopy(b.Author) && !a.hasDeletionsOf(b)
+}
+
+// isReducedByCopy is like isErasedByCopy, but also covers the samples that a copy has left out of its uploads.
+func (a *tenantAudit) isReducedByCopy(b *catalogue.Block) bool {
+	return (a.listed.IsCopy(b.Author) || a.listed.IsCopy(b.FilteredBy)) && !a.hasDeletionsOf(b)
+}
+
+// hasDeletionsOf reports whether all deletions that a block reflects are known, and final for this instance.
+func (a *tenantAudit) hasDeletionsOf(b *catalogue.Block) bool {
 	own := DeletionsOf(a.tenant)
 	isUnknown := func(hash uint64) bool {
 		return !slices.ContainsFunc(own, func(d Deletion) bool { return d.Final != 0 && d.hash() == hash })
 	}
-	return len(b.ErasedBy) == 0 || slices.ContainsFunc(b.ErasedBy, isUnknown)
+	return len(b.ErasedBy) > 0 && !slices.ContainsFunc(b.ErasedBy, isUnknown)
+}
+
+// collectEmptied adds the blocks that an erasure has marked without a replacement to those of the earlier catalogues.
+func (a *tenantAudit) collectEmptied() {
+	var all []catalogue.Block
+	for _, c := range []*catalogue.Catalogue{a.Other, a.Former} {
+		all = append(all, cmp.Or(c, &catalogue.Catalogue{}).Emptied[a.tenant.GetId()]...)
+	}
+	for _, b := range a.blocks {
+		isEmptied := b.Marked && b.Mark.Reason == catalogue.Erased && b.Mark.Replacement.IsZero() && b.Resolution == 0
+		if isEmptied && !a.isReducedByCopy(&b) {
+			b.ErasedBy = DeletionsOf(a.tenant).erasedBy(b)
+			b.Author = a.listed.Instance
+			all = append(all, b)
+		}
+	}
+	all = slices.DeleteFunc(all, func(b catalogue.Block) bool { return !a.isWanted(&b) })
+	slices.SortStableFunc(all, func(x, y catalogue.Block) int { return y.ID.Compare(x.ID) })
+	all = slices.CompactFunc(all, func(x, y catalogue.Block) bool { return x.ID == y.ID })
+	a.emptied = all[:min(len(all), maxEmptied)]
+}
+
+// provenEmpty returns the blocks whose samples are all deleted for this instance.
+func (a *tenantAudit) provenEmpty() []catalogue.Block {
+	return slices.DeleteFunc(slices.Clone(a.emptied), func(b catalogue.Block) bool { return a.isReducedByCopy(&b) })
 }

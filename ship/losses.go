@@ -27,6 +27,7 @@ func (a *tenantAudit) findLosses(ctx context.Context, uploads []catalogue.Block)
 		former[l.ID] = l
 	}
 	a.expectCopiedUploads()
+	a.collectEmptied()
 	found := slices.Concat(a.missing(uploads), a.damaged(ctx, former))
 	a.faulty = map[ulid.ULID]bool{}
 	for _, l := range found {
@@ -78,6 +79,9 @@ func (a *tenantAudit) missing(uploads []catalogue.Block) (found []catalogue.Loss
 		for _, b := range c.Of(a.tenant.GetId()) {
 			a.expected[b.ID] = b
 		}
+	}
+	for _, b := range a.provenEmpty() {
+		delete(a.expected, b.ID)
 	}
 	for id, b := range a.expected {
 		if _, known := a.inventory.blocks[id]; known || a.inventory.listed[id].unreadable {

@@ -57,11 +57,13 @@ func (a *tenantAudit) hasInputsOf(b *catalogue.Block) bool {
 
 func (a *tenantAudit) intactInputs() map[catalogue.Input]bool {
 	inputs := map[catalogue.Input]bool{}
+	holders := a.provenEmpty()
 	for i := range a.blocks {
-		b := &a.blocks[i]
-		if b.Marked || !a.counts(b) || a.faulty[b.ID] || a.isErasedByCopy(b) {
-			continue
+		if b := &a.blocks[i]; !b.Marked && a.counts(b) && !a.faulty[b.ID] && !a.isReducedByCopy(b) {
+			holders = append(holders, *b)
 		}
+	}
+	for _, b := range holders {
 		for _, in := range b.Inputs {
 			inputs[in] = true
 		}

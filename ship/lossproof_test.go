@@ -74,6 +74,7 @@ func (b *proofBed) lostSamples(blocks ...catalogue.Block) (samples int) {
 	require.NoError(b.t, err)
 	c.Losses = map[string][]catalogue.Loss{"a": losses}
 	c.LeftBehind = map[string][]catalogue.LeftBehind{"a": a.leftBehind}
+	c.Emptied = map[string][]catalogue.Block{"a": a.emptied}
 	b.Former = c
 	for _, l := range losses {
 		samples += int(l.Samples)

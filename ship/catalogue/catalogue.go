@@ -46,6 +46,8 @@ type Header struct {
 	Losses map[string][]Loss `json:"losses,omitempty"`
 	// LeftBehind holds each tenant's blocks in former buckets.
 	LeftBehind map[string][]LeftBehind `json:"left_behind,omitempty"`
+	// Emptied holds each tenant's newest blocks that had only deleted samples, and so have no replacement.
+	Emptied map[string][]Block `json:"emptied,omitempty"`
 	// Heard holds, for each member, the time by its clock before which the listings have checked its uploads.
 	Heard map[string]int64 `json:"heard,omitempty"`
 	// Locations is health.BucketLocations at the last listing that checked all uploads of all members, or else at the
@@ -78,7 +80,7 @@ func (h *Header) IsCopy(author int64) bool {
 // CopiesIn returns the copies among the authors of some blocks and their marks.
 func (h *Header) CopiesIn(blocks []Block) (copies []int64) {
 	for i := range blocks {
-		for _, author := range [...]int64{blocks[i].Author, blocks[i].Mark.Author} {
+		for _, author := range [...]int64{blocks[i].Author, blocks[i].FilteredBy, blocks[i].Mark.Author} {
 			if h.IsCopy(author) && !slices.Contains(copies, author) {
 				copies = append(copies, author)
 			}
