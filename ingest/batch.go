@@ -128,6 +128,7 @@ func (i *Ingester) layOut(ctx context.Context, tenant string, by routingView, f 
 		lim.Grow = func(n int) (int, error) { return n, i.growBatch(b, n) }
 	}
 	if !lim.SamplesOnly {
+		lim.SplitLabel = v.SplitLabel
 		lim.Describe = func(m wire.Metadata) bool {
 			if b.metadata == nil {
 				b.metadata = i.metadata.claims(tenant, t, i.cfg.Now())

@@ -1,6 +1,7 @@
 package ingest
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -8,6 +9,8 @@ import (
 	"net/http"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/muster-metrics/muster/ingest/pool"
 	"github.com/muster-metrics/muster/ingest/quorum"
@@ -41,7 +44,7 @@ type metadataClaims struct {
 	cache   *metadataCache
 	hash    maphash.Hash
 	salt    [16]byte
-	claimed []uint64
+	claimed []uint64 // one hash per entry of the request's wire.Descriptions; 0 once the entry is stored
 }
 
 // claims returns a tracker for the cache entries that one request of a tenant adds. The tenant's
@@ -65,7 +68,7 @@ func (l *metadataClaims) claim(m wire.Metadata) bool {
 	h.Reset()
 	_, _ = h.Write(l.salt[:])
 	_ = h.WriteByte(m.Type)
-	for _, s := range [][]byte{m.Family, m.Help, m.Unit} {
+	for _, s := range [][]byte{m.Family, m.Help, m.Unit, m.Tenant} {
 		_, _ = h.Write(s)
 		_ = h.WriteByte(0xff) // 0xff separates the fields, because UTF-8 text never contains it
 	}
@@ -87,26 +90,70 @@ func (l *metadataClaims) release() {
 	}
 }
 
-// storeMetadata stores the new metadata of a request and returns the number of metric families that
-// did not reach a quorum. It does not create the tenant, because the metadata will be sent again
-// after samples have created it.
-func (i *Ingester) storeMetadata(ctx context.Context, tenant string, b *batch) (deferred int) {
-	d, v := &b.wire.Descriptions, i.fence.WriteView()
-	t, known := v.Tenant(tenant)
-	if len(d.Series) == 0 || !known {
+// storeMetadata stores the new metadata of a request, each entry in the tenant of its series, and returns the number
+// of metric families that did not reach a quorum. The home argument is the tenant that sent the request.
+func (i *Ingester) storeMetadata(ctx context.Context, home string, b *batch) int {
+	if len(b.wire.Descriptions.Series) == 0 {
 		return 0
 	}
-	frames := pool.Get(len(d.Frames))
+	entriesOf := map[string][]int{}
+	for k, tenant := range b.wire.Descriptions.Tenants {
+		tenant = cmp.Or(tenant, home)
+		entriesOf[tenant] = append(entriesOf[tenant], k)
+	}
+	return i.storeMetadataByTenant(ctx, home, b, entriesOf)
+}
+
+// storeMetadataByTenant stores the entries with the given indexes in each tenant that the request may write to. It
+// creates no tenant, because the metadata will be sent again after samples have created it.
+func (i *Ingester) storeMetadataByTenant(ctx context.Context, home string, b *batch, entriesOf map[string][]int) int {
+	v := i.fence.WriteView()
+	var deferred atomic.Int64
+	var g errgroup.Group
+	g.SetLimit(maxTenantLookups)
+	for tenant, entries := range entriesOf {
+		if !v.Knows(tenant) {
+			continue
+		}
+		g.Go(func() error {
+			if tenant == home || v.Admit == nil || v.Admit(ctx, home, tenant) == nil {
+				deferred.Add(int64(i.writeMetadata(ctx, v, tenant, b, entries)))
+			}
+			return nil
+		})
+	}
+	_ = g.Wait()
+	return int(deferred.Load())
+}
+
+// writeMetadata sends the metadata entries with the given indexes to a tenant's replicas, and returns the number of
+// entries that did not reach a quorum.
+func (i *Ingester) writeMetadata(ctx context.Context, v *view.View, tenant string, b *batch, entries []int) (deferred int) {
+	d := &b.wire.Descriptions
+	size := 0
+	for _, k := range entries {
+		size += int(d.Series[k].End - d.Series[k].Start)
+	}
+	frames := pool.Get(size)
 	defer frames.Release()
-	frames.B = append(frames.B, d.Frames...)
+	series := make([]wire.Series, len(entries))
+	for n, k := range entries {
+		s := d.Series[k]
+		start := len(frames.B)
+		frames.B = append(frames.B, d.Frames[s.Start:s.End]...)
+		series[n] = wire.Series{Hash: s.Hash, Start: uint32(start), End: uint32(len(frames.B)), First: uint32(n), Samples: 1}
+	}
+	t, _ := v.Tenant(tenant)
 	r := i.writer.Write(ctx, quorum.Request{
-		ID: tenant, Tenant: t, View: v, Batch: &wire.Batch{Frames: frames.B, Series: d.Series, Samples: len(d.Series)}, Frames: frames,
+		ID: tenant, Tenant: t, View: v, Batch: &wire.Batch{Frames: frames.B, Series: series, Samples: len(series)}, Frames: frames,
 	})
 	if r.Deferred == 0 {
-		b.metadata.claimed = nil // prevents release from removing the stored metadata from the cache
+		for _, k := range entries {
+			b.metadata.claimed[k] = 0 // prevents release from removing the stored metadata from the cache
+		}
 	}
 	i.Account.Metadata("stored", r.Stored)
-	i.Account.Metadata("failed", len(d.Series)-r.Stored)
+	i.Account.Metadata("failed", len(series)-r.Stored)
 	return r.Deferred
 }
 

@@ -18,6 +18,7 @@ type appender struct {
 	points *Points
 	scopes *scopeCheck // nil if there is nothing to check
 	family string      // metric family of the previous sample
+	tenant string      // value of the split label in the previous sample
 	err    error
 }
 
@@ -78,11 +79,13 @@ func (a *appender) layExtras(ls labels.Labels, t int64, o *storage.AOptions) err
 			a.points.of = append(a.points.of, none)
 		}
 	}
-	if o.MetricFamilyName == a.family {
+	tenant := a.layout.TenantOf(ls)
+	if o.MetricFamilyName == a.family && tenant == a.tenant {
 		return nil
 	}
 	a.family = o.MetricFamilyName
-	return a.layout.Describe(a.family, string(o.Metadata.Type), o.Metadata.Help, o.Metadata.Unit)
+	a.tenant = tenant
+	return a.layout.Describe(tenant, a.family, string(o.Metadata.Type), o.Metadata.Help, o.Metadata.Unit)
 }
 
 // Commit does nothing, because the samples are already in the batch.

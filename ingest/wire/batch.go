@@ -78,7 +78,7 @@ func (b *Batch) Reset() {
 		Frames: b.Frames[:0], Series: b.Series[:0], Senders: Senders{Of: b.Senders.Of[:0]},
 		labels: b.labels[:0], points: b.points[:0], natives: b.natives[:0], entries: b.entries[:0],
 		exemplars: b.exemplars[:0], exemplarLabels: b.exemplarLabels[:0],
-		Descriptions: Descriptions{Frames: b.Descriptions.Frames[:0], Series: b.Descriptions.Series[:0]},
+		Descriptions: Descriptions{Frames: b.Descriptions.Frames[:0], Series: b.Descriptions.Series[:0], Tenants: b.Descriptions.Tenants[:0]},
 		decoding:     b.decoding.kept(), symbols: symbols{at: b.symbols.kept()},
 	}
 }

@@ -78,14 +78,23 @@ func (l *Layout) Exemplars(ls labels.Labels, t int64, list []exemplar.Exemplar) 
 	return l.w.end()
 }
 
-// Describe adds the metadata of a metric family. kind is Prometheus' name of the metric type.
-func (l *Layout) Describe(family, kind, help, unit string) error {
+// TenantOf returns the value of Limits.SplitLabel in a series, or "".
+func (l *Layout) TenantOf(ls labels.Labels) string {
+	if l.w.lim.SplitLabel == "" {
+		return ""
+	}
+	return ls.Get(l.w.lim.SplitLabel)
+}
+
+// Describe adds the metadata of a metric family. kind is Prometheus' name of the metric type, and tenant is
+// the result of TenantOf.
+func (l *Layout) Describe(tenant, family, kind, help, unit string) error {
 	b := l.w.b
 	if l.w.lim.SamplesOnly {
 		b.IgnoredMetadata++
 		return nil
 	}
-	m := Metadata{Family: bytesOf(family), Help: bytesOf(help), Unit: bytesOf(unit)}
+	m := Metadata{Family: bytesOf(family), Help: bytesOf(help), Unit: bytesOf(unit), Tenant: bytesOf(tenant)}
 	if n := slices.Index(metricTypes[:], kind); n > 0 {
 		m.Type = uint8(n)
 	}

@@ -22,6 +22,9 @@ type Metadata struct {
 	// 2.0.
 	Type               uint8
 	Family, Help, Unit []byte
+	// Tenant is the value of Limits.SplitLabel in the described series. It is empty in remote write 1.0, whose
+	// metadata belongs to no series, and is not encoded in the frame.
+	Tenant []byte
 }
 
 // metricTypes holds Prometheus' names of the metric types, indexed by their protobuf enum value.
@@ -40,6 +43,8 @@ const (
 	// family.
 	maxHelp = 8 << 10
 	maxUnit = 256
+	// maxTenant is the length of the longest tenant ID.
+	maxTenant = 128
 )
 
 // Descriptions holds the encoded metric metadata of a batch. Metadata is routed to replicas like a
@@ -47,6 +52,8 @@ const (
 type Descriptions struct {
 	Frames []byte
 	Series []Series
+	// Tenants has the Metadata.Tenant of each entry in Series.
+	Tenants []string
 }
 
 // Metadata returns the metadata in the current frame, or false if there is none or it is malformed.
@@ -81,7 +88,7 @@ func (w *walker) describe(m Metadata) error {
 	case len(m.Help)+len(m.Unit) == 0 && m.Type == 0:
 		return nil // the metadata is empty
 	case len(m.Family) == 0, len(m.Family) > min(w.lim.ValueLength, MaxLabelBytes/2), len(m.Help) > maxHelp, len(m.Unit) > maxUnit,
-		int(m.Type) >= len(metricTypes), !utf8.Valid(m.Family), !utf8.Valid(m.Help), !utf8.Valid(m.Unit):
+		len(m.Tenant) > maxTenant, int(m.Type) >= len(metricTypes), !utf8.Valid(m.Family), !utf8.Valid(m.Help), !utf8.Valid(m.Unit):
 		b.RefusedMetadata++
 		return nil
 	}
@@ -91,7 +98,8 @@ func (w *walker) describe(m Metadata) error {
 	}
 	d := &b.Descriptions
 	d.add(m)
-	if len(d.Frames) > w.lim.Bytes {
+	w.tenantBytes += len(m.Tenant)
+	if len(d.Frames)+w.tenantBytes > w.lim.Bytes {
 		return &TooLarge{"bytes of metadata in a request", w.lim.Bytes}
 	}
 	return nil
@@ -112,6 +120,7 @@ func (d *Descriptions) add(m Metadata) {
 	putHeader(d.Frames[start:], Descriptors, hash, end-start-headerBytes, 1)
 	n := uint32(len(d.Series))
 	d.Series = append(d.Series, Series{Hash: hash, Start: uint32(start), End: uint32(len(d.Frames)), First: n, Samples: 1})
+	d.Tenants = append(d.Tenants, string(m.Tenant))
 }
 
 // describeV1 decodes a MetricMetadata message of remote write 1.0.
@@ -144,23 +153,24 @@ func (w *walker) describeV1(f fields) error {
 // usually consecutive.
 func (w *walker) describeOnce(meta []byte) bool {
 	b := w.b
-	if len(w.meta) > 0 && bytes.Equal(meta, w.meta) && bytes.Equal(w.name, w.metaOf) {
+	if len(w.meta) > 0 && bytes.Equal(meta, w.meta) && bytes.Equal(w.name, w.metaOf) && bytes.Equal(w.tenant, w.metaTenant) {
 		b.Metadata++
 		return true
 	}
 	before := b.Metadata
-	if w.describeV2(fields{b: meta}, w.name) != nil {
+	if w.describeV2(fields{b: meta}, w.name, w.tenant) != nil {
 		return false
 	}
 	w.meta = nil
 	if b.Metadata > before {
 		w.meta, w.metaOf = meta, w.name
+		w.metaTenant = w.tenant
 	}
 	return true
 }
 
-// describeV2 decodes a remote write 2.0 Metadata message for a series with the given metric name.
-func (w *walker) describeV2(f fields, name []byte) error {
+// describeV2 decodes a remote write 2.0 Metadata message for a series with the given metric name and tenant.
+func (w *walker) describeV2(f fields, name, tenant []byte) error {
 	if w.lim.SamplesOnly {
 		w.b.IgnoredMetadata++
 		return nil
@@ -180,6 +190,7 @@ func (w *walker) describeV2(f fields, name []byte) error {
 		return f.err
 	}
 	m.Family = familyOf(name, m.Type)
+	m.Tenant = tenant
 	return w.describe(m)
 }
 
@@ -189,14 +200,21 @@ func (w *walker) slowMetadata(meta []byte, end int) error {
 	if len(meta) == 0 {
 		return nil
 	}
-	var name []byte
+	var tenant []byte
+	if w.lim.SplitLabel != "" {
+		tenant = w.slowValue(w.lim.SplitLabel)
+	}
+	return w.describeV2(fields{b: meta, end: end}, w.slowValue(nameLabel), tenant)
+}
+
+// slowValue returns the value of a label of the current series in the slow path, or nil.
+func (w *walker) slowValue(name string) []byte {
 	for _, l := range w.b.labels {
-		if string(l.name) == nameLabel {
-			name = l.value
-			break
+		if string(l.name) == name {
+			return l.value
 		}
 	}
-	return w.describeV2(fields{b: meta, end: end}, name)
+	return nil
 }
 
 // symbol looks up the current protobuf field's value in the remote write 2.0 symbol

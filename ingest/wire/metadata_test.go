@@ -149,7 +149,7 @@ func TestKnownMetadataIsNotLaidOut(t *testing.T) {
 
 func FuzzMetadata(f *testing.F) {
 	var d Descriptions
-	d.add(Metadata{1, []byte("a"), []byte("help"), []byte("unit")})
+	d.add(Metadata{Type: 1, Family: []byte("a"), Help: []byte("help"), Unit: []byte("unit")})
 	f.Add(d.Frames)
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		for r := NewReader(raw); r.Next(); {

@@ -31,6 +31,8 @@ type Limits struct {
 	// Describe selects the metadata entries to keep; nil keeps all. Its argument points into the
 	// body.
 	Describe func(Metadata) bool
+	// SplitLabel is the label that names the tenant of a series and of its metadata, or "".
+	SplitLabel string
 	// Starts reports whether to keep a start timestamp of the series with the given hash. If it is
 	// nil, all start timestamps are dropped.
 	Starts func(hash uint64, start int64) bool
@@ -124,6 +126,9 @@ type walker struct {
 	starts       starts   // start timestamps of the series being decoded in the fast path
 	name         []byte   // metric name of the series being decoded in the remote write 2.0 fast path
 	meta, metaOf []byte   // encoded Metadata and metric name of the previous series
+	tenant       []byte   // like name, for the value of Limits.SplitLabel
+	metaTenant   []byte   // like metaOf, for the value of Limits.SplitLabel
+	tenantBytes  int      // total length of Descriptions.Tenants
 	// work counts the bytes of decoded labels towards the request's size limit, even for
 	// refused series, because a one-byte symbol reference can expand to a megabyte.
 	work    int

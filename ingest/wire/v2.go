@@ -125,6 +125,7 @@ func (w *walker) fastRefs(refs []byte) bool {
 	dst := w.b.Frames
 	labels, names, named := len(dst), 0, w.lim.AllowNoName
 	w.name = nil // clears the previous series' metric name
+	w.tenant = nil
 	var prev []byte
 	for i := 0; i < len(refs); {
 		n, k := shortRef(refs, i)
@@ -146,6 +147,9 @@ func (w *walker) fastRefs(refs []byte) bool {
 		names++
 		metric := string(name) == nameLabel
 		named = named || metric
+		if string(name) == w.lim.SplitLabel {
+			w.tenant = w.symbols.get(v)
+		}
 		dst = append(dst, body[from:from+1+size]...)
 		from = at[v]
 		if size = uint32(body[from]); size < 0x80 {
