@@ -19,9 +19,14 @@ const tenantsAtOnce = 16
 // eachTenant calls f concurrently for the tenants in the query's scope that match the matchers. It
 // returns an error if the query itself has failed.
 func (q *query) eachTenant(ctx context.Context, ms []*labels.Matcher, f func(ctx context.Context, t *clusterpb.Tenant)) error {
+	return q.eachOf(ctx, q.tenants(ms), f)
+}
+
+// eachOf is like eachTenant, for the given tenants.
+func (q *query) eachOf(ctx context.Context, tenants []*clusterpb.Tenant, f func(ctx context.Context, t *clusterpb.Tenant)) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(tenantsAtOnce)
-	for _, t := range q.tenants(ms) {
+	for _, t := range tenants {
 		group.Go(func() error {
 			f(ctx, t)
 			return errors.Join(ctx.Err(), q.Failure())

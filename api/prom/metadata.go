@@ -39,91 +39,117 @@ func (a *API) metadata(ctx context.Context, q *query, r *http.Request) (*respons
 		}
 		limits[i] = max(n, 0)
 	}
-	merged := metadataMerger{families: map[string][]metadataObject{}}
-	err := q.eachTenant(ctx, nil, func(ctx context.Context, t *clusterpb.Tenant) {
-		if q.state.Supports(state.Exemplars) {
-			q.fetchMetadata(ctx, t, r.FormValue("metric"), &merged)
-		}
-	})
-	if err == nil && q.scope.grant != nil {
-		err = q.dropForeignMetadata(ctx, &merged)
-	}
+	found, err := q.readMetadata(ctx, r.FormValue("metric"))
 	if err != nil {
 		return nil, err
 	}
-	out, truncated := merged.limited(limits[0], limits[1])
+	out, truncated := found.limited(limits[0], limits[1])
 	if truncated {
 		return &response{data: out, warnings: []string{truncatedText}}, nil
 	}
 	return &response{data: out}, nil
 }
 
-// seriesSuffixes turn the name of a metric family into the names of its series.
-var seriesSuffixes = []string{"", "_total", "_count", "_sum", "_bucket", "_info"}
+// readMetadata returns the metadata that the query's scope may see, of one family or, if family is "", of all.
+func (q *query) readMetadata(ctx context.Context, family string) (families, error) {
+	split := splitMetadata{senders: splitSenders(q.state, q.scope), tenants: q.tenants(nil)}
+	if !q.state.Supports(state.Exemplars) {
+		return families{}, nil
+	}
+	requested := family
+	if len(split.senders) > 0 {
+		requested = "" // the other families decide which family a series belongs to
+	}
+	var err error
+	if split.stored, err = q.fetchMetadata(ctx, split.sources(), requested); err != nil {
+		return nil, err
+	}
+	if len(split.senders) > 0 || q.scope.grant != nil {
+		if split.names, err = q.recentNames(ctx); err != nil {
+			return nil, err
+		}
+	}
+	found := split.visible(q.scope.grant != nil)
+	maps.DeleteFunc(found, func(name string, _ []metadataObject) bool { return family != "" && name != family })
+	return found, nil
+}
 
-// dropForeignMetadata removes the families without a recent series in the query's scope. The tenant of a split request
-// stores all of its metadata, also for series that went to other tenants.
-func (q *query) dropForeignMetadata(ctx context.Context, merged *metadataMerger) error {
+// recentNames returns the sorted metric names of each tenant in the scope, for the last hour.
+func (q *query) recentNames(ctx context.Context) (map[string][]string, error) {
 	now := q.api.cfg.Now()
 	recent := &querier{query: q, mint: now.Add(-time.Hour).UnixMilli(), maxt: now.UnixMilli()}
 	defer recent.Close()
-	names, _, err := recent.LabelValues(ctx, model.MetricNameLabel, nil)
-	maps.DeleteFunc(merged.families, func(family string, _ []metadataObject) bool {
-		return !slices.ContainsFunc(seriesSuffixes, func(suffix string) bool {
-			_, found := slices.BinarySearch(names, family+suffix)
-			return found
+	req := &peerpb.LabelsRequest{MinTime: recent.mint, MaxTime: recent.maxt, Name: model.MetricNameLabel}
+	var mu sync.Mutex
+	names := map[string][]string{}
+	err := q.eachTenant(recent.untilClosed(ctx), nil, func(ctx context.Context, t *clusterpb.Tenant) {
+		found := recent.tenantLabels(ctx, t, req)
+		mu.Lock()
+		defer mu.Unlock()
+		names[t.GetId()] = found
+	})
+	return names, err
+}
+
+// fetchMetadata requests the metric metadata of tenants from the members, and returns it by tenant. It
+// contacts the members that currently hold a tenant, regardless of when the metadata was written.
+func (q *query) fetchMetadata(ctx context.Context, tenants []*clusterpb.Tenant, family string) (map[string]families, error) {
+	now := q.api.cfg.Now().UnixMilli()
+	var mu sync.Mutex
+	stored := map[string]families{}
+	for _, t := range tenants {
+		stored[t.GetId()] = families{}
+	}
+	err := q.eachOf(ctx, tenants, func(ctx context.Context, t *clusterpb.Tenant) {
+		req := &peerpb.MetadataRequest{Tenant: t.GetId(), Incarnation: t.GetIncarnation(), Family: family}
+		q.fanOut(ctx, t, now, now, func(node string) (*peerpb.Provenance, error) {
+			resp, err := q.api.members.FetchMetadata(ctx, node, req)
+			if err != nil {
+				return nil, err
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			for _, m := range resp.GetFamilies() {
+				stored[t.GetId()].add(m.GetFamily(), metadataObject{m.GetType(), m.GetHelp(), m.GetUnit()})
+			}
+			return resp.GetProvenance(), q.charge(2 * int64(resp.SizeVT()))
 		})
 	})
-	return err
+	return stored, err
 }
 
-// fetchMetadata requests a tenant's metric metadata from the members and merges the responses. It
-// contacts the members that currently hold the tenant, regardless of when the metadata was written.
-func (q *query) fetchMetadata(ctx context.Context, t *clusterpb.Tenant, family string, into *metadataMerger) {
-	now := q.api.cfg.Now().UnixMilli()
-	req := &peerpb.MetadataRequest{Tenant: t.GetId(), Incarnation: t.GetIncarnation(), Family: family}
-	q.fanOut(ctx, t, now, now, func(node string) (*peerpb.Provenance, error) {
-		resp, err := q.api.members.FetchMetadata(ctx, node, req)
-		if err != nil {
-			return nil, err
-		}
-		into.add(resp.GetFamilies())
-		return resp.GetProvenance(), q.charge(2 * int64(resp.SizeVT()))
-	})
+// families maps the name of each metric family to its distinct descriptions.
+type families map[string][]metadataObject
+
+func (f families) add(family string, d metadataObject) {
+	if !slices.Contains(f[family], d) {
+		f[family] = append(f[family], d)
+	}
 }
 
-// metadataMerger merges the metric metadata from all members.
-type metadataMerger struct {
-	mu       sync.Mutex
-	families map[string][]metadataObject
-}
-
-func (c *metadataMerger) add(all []*peerpb.FamilyMetadata) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, m := range all {
-		d := metadataObject{m.GetType(), m.GetHelp(), m.GetUnit()}
-		if !slices.Contains(c.families[m.GetFamily()], d) {
-			c.families[m.GetFamily()] = append(c.families[m.GetFamily()], d)
+func (f families) merge(other families) {
+	for family, list := range other {
+		for _, d := range list {
+			f.add(family, d)
 		}
 	}
 }
 
 // limited returns up to limit metric families in name order, with at most perFamily entries each; 0
 // means no limit. It also reports whether families were dropped.
-func (c *metadataMerger) limited(limit, perFamily int) (out map[string][]metadataObject, truncated bool) {
-	for name, list := range c.families {
+func (f families) limited(limit, perFamily int) (out families, truncated bool) {
+	for name, list := range f {
 		slices.SortFunc(list, metadataObject.compare)
 		if perFamily > 0 && len(list) > perFamily {
-			c.families[name] = list[:perFamily]
+			f[name] = list[:perFamily]
 		}
 	}
-	if limit == 0 || len(c.families) <= limit {
-		return c.families, false
+	if limit == 0 || len(f) <= limit {
+		return f, false
 	}
-	out = map[string][]metadataObject{}
-	for _, name := range slices.Sorted(maps.Keys(c.families))[:limit] {
-		out[name] = c.families[name]
+	out = families{}
+	for _, name := range slices.Sorted(maps.Keys(f))[:limit] {
+		out[name] = f[name]
 	}
 	return out, true
 }
