@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/muster-metrics/muster/api/rules"
+	"github.com/muster-metrics/muster/api/tenancy"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/tsdb/budget"
 )
@@ -25,7 +26,7 @@ func (a *API) ruleGroups(ctx context.Context, q *query, r *http.Request) (*respo
 	if err != nil {
 		return nil, err
 	}
-	return &response{data: found, warnings: found.Warnings()}, nil
+	return &response{data: found, warnings: listWarnings(ctx, q, found)}, nil
 }
 
 func (a *API) alerts(ctx context.Context, q *query, _ *http.Request) (*response, error) {
@@ -33,7 +34,12 @@ func (a *API) alerts(ctx context.Context, q *query, _ *http.Request) (*response,
 	if err != nil {
 		return nil, err
 	}
-	return &response{data: map[string]any{"alerts": found.Alerts()}, warnings: found.Warnings()}, nil
+	return &response{data: map[string]any{"alerts": found.Alerts()}, warnings: listWarnings(ctx, q, found)}, nil
+}
+
+// listWarnings returns the reasons why a list of rules or alerts may be incomplete.
+func listWarnings(ctx context.Context, q *query, found rules.Listing) []string {
+	return append(tenancy.OneTenantWarnings(ctx, q.state), found.Warnings()...)
 }
 
 func (a *API) listRules(ctx context.Context, q *query, filter rules.Filter) (rules.Listing, error) {

@@ -56,6 +56,26 @@ func (g *Grant) Primary() string {
 	return g.Selected[0]
 }
 
+// OneTenantWarnings returns a warning for a route that serves only the primary tenant, if the request selects others.
+func OneTenantWarnings(ctx context.Context, st *state.State) []string {
+	g := GrantOf(ctx)
+	if g == nil {
+		return nil
+	}
+	primary := g.Primary()
+	var omitted []string
+	for _, t := range g.Tenants(st) {
+		if t.GetId() != primary {
+			omitted = append(omitted, t.GetId())
+		}
+	}
+	if len(omitted) == 0 {
+		return nil
+	}
+	return []string{"this response covers only tenant " + primary + ", and leaves out " + state.ShortList(omitted) +
+		": name one tenant per request in the X-Scope-OrgID header"}
+}
+
 // newGrant selects the tenants in a header such as "a|b", or all of the token's tenants if the header is empty.
 func newGrant(st *state.State, owner *clusterpb.Tenant, token *clusterpb.TenantToken, header string, write bool) (*Grant, *refusal) {
 	g := &Grant{Owner: owner, Token: token, Selected: []string{owner.GetId()}}

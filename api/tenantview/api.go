@@ -55,6 +55,8 @@ type identity struct {
 	Tenants []string `json:"tenants,omitempty"`
 	// Disruption is omitted while all nodes work.
 	Disruption *admin.Disruption `json:"disruption,omitempty"`
+	// Warnings names the selected tenants whose state, limits and disruption the response leaves out.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // serveIdentity asks no other node, so a tenant can sign in while its queries are queued.
@@ -63,6 +65,7 @@ func (a API) serveIdentity(w http.ResponseWriter, r *http.Request, tenant string
 	out := identity{ID: tenant, State: "unknown", Authenticated: tenancy.Authenticated(r.Context())}
 	if g := tenancy.GrantOf(r.Context()); g != nil {
 		out.Tenants = g.Covered(st)
+		out.Warnings = tenancy.OneTenantWarnings(r.Context(), st)
 	}
 	if t := st.Tenant(tenant); t != nil {
 		out.State = state.TenantStateText(t.GetState())

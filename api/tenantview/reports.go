@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-metrics/muster/api/tenancy"
 	"github.com/muster-metrics/muster/api/usage"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -21,13 +22,15 @@ type usageReport struct {
 	History          usage.History `json:"history"`
 	// Partial is true if a member did not respond.
 	Partial bool `json:"partial"`
+	// Warnings names the selected tenants that the report leaves out.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 func (a API) usageOf(ctx context.Context, t *clusterpb.Tenant) any {
 	u := a.Usage(ctx, a.State(), t)
 	out := usageReport{
 		Series: u.Series, NewSeries: u.NewSeries, SamplesPerSecond: u.SamplesPerSecond, Refused: u.Refused,
-		Limits: u.Limits, History: u.History, Partial: len(u.Missing) > 0,
+		Limits: u.Limits, History: u.History, Partial: len(u.Missing) > 0, Warnings: tenancy.OneTenantWarnings(ctx, a.State()),
 	}
 	for _, n := range u.RefusedRequests {
 		out.RefusedRequests += n
@@ -57,6 +60,7 @@ type refusal struct {
 type refusalReport struct {
 	Refusals []refusal `json:"refusals"`
 	Partial  bool      `json:"partial"`
+	Warnings []string  `json:"warnings,omitempty"`
 }
 
 // fixedDetails replaces the details that can describe another tenant, to which a part of the request was sent.
@@ -67,7 +71,7 @@ var fixedDetails = map[string]string{
 
 func (a API) refusalsOf(ctx context.Context, t *clusterpb.Tenant) any {
 	all := a.Refusals(ctx, t.GetId())
-	out := refusalReport{Refusals: []refusal{}, Partial: len(all.Missing) > 0}
+	out := refusalReport{Refusals: []refusal{}, Partial: len(all.Missing) > 0, Warnings: tenancy.OneTenantWarnings(ctx, a.State())}
 	for _, r := range all.Refusals {
 		if r.Time.UnixMilli() < t.GetCreatedMs() { // it belongs to a deleted tenant with the same ID
 			continue
@@ -105,6 +109,11 @@ type ruleGroup struct {
 	Warning         string    `json:"warning,omitempty"`
 }
 
+type ruleGroupReport struct {
+	Groups   []ruleGroup `json:"groups"`
+	Warnings []string    `json:"warnings,omitempty"`
+}
+
 func (a API) ruleGroupsOf(ctx context.Context, t *clusterpb.Tenant) any {
 	groups := []ruleGroup{}
 	for _, g := range a.RuleGroups(ctx, t.GetId()) {
@@ -116,7 +125,7 @@ func (a API) ruleGroupsOf(ctx context.Context, t *clusterpb.Tenant) any {
 			Warning: replaced(g.Warning, "a rule's result may be incomplete: an operator can see why"),
 		})
 	}
-	return map[string][]ruleGroup{"groups": groups}
+	return ruleGroupReport{Groups: groups, Warnings: tenancy.OneTenantWarnings(ctx, a.State())}
 }
 
 // delayForTenant returns fixed texts, because a group's delay can name nodes.

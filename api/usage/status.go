@@ -112,6 +112,7 @@ func (r *Reporter) serveStatus(w http.ResponseWriter, req *http.Request, tenant 
 		return
 	}
 	a := statusResponse{Status: "success", Data: status, Warnings: tenancy.ParameterWarnings(req.URL.Query(), tenant)}
+	a.Warnings = append(a.Warnings, tenancy.OneTenantWarnings(req.Context(), r.cfg.State())...)
 	if limit > maxLimit {
 		a.Warnings = append(a.Warnings, fmt.Sprintf("each list has at most %d entries", maxLimit))
 	}
