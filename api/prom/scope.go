@@ -48,7 +48,7 @@ func (s scope) tenants(st *state.State) (out []*clusterpb.Tenant) {
 	return out
 }
 
-// primary returns the tenant whose rules and settings the request sees, or "" for all tenants.
+// primary returns the tenant whose rules the request sees, or "" for all tenants.
 func (s scope) primary() string {
 	if s.grant != nil {
 		return s.grant.Primary()

@@ -1,11 +1,13 @@
 package prom
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"os"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -37,11 +39,34 @@ func (a *API) buildInfo(ctx context.Context, q *query, _ *http.Request) (*respon
 	return &response{data: info}, nil
 }
 
-// configOf returns the queried tenant's settings, or the tenant defaults for a query across all
-// tenants.
-func (a *API) configOf(s scope) state.TenantConfig {
+// unlimitedReachMs stands for an unlimited retention, because clients read 0 as Prometheus' default of 15 days. It is
+// also the longest retention that can be set.
+const unlimitedReachMs = 100 * 365 * state.Day
+
+// configsOf returns the settings of the tenants in a scope. A scope of all tenants also has the tenant defaults.
+func configsOf(st *state.State, s scope) (all []state.TenantConfig) {
+	for _, t := range s.tenants(st) {
+		all = append(all, st.TenantConfig(t))
+	}
+	if s.all || len(all) == 0 {
+		all = append(all, st.TenantConfig(nil))
+	}
+	return all
+}
+
+// reach returns the age of the oldest samples that this node's queries can read in any tenant of the scope. Clients
+// take it for Prometheus' retention, and hide or flag longer ranges.
+func (a *API) reach(s scope) string {
 	st := a.cfg.State()
-	return st.TenantConfig(st.Tenant(s.primary()))
+	var longest int64
+	for _, c := range configsOf(st, s) {
+		retention := c.Retention
+		if a.cfg.History.IsEnabled(st) {
+			retention = c.BucketRetention
+		}
+		longest = max(longest, cmp.Or(retention, unlimitedReachMs))
+	}
+	return promDuration(longest)
 }
 
 // promDuration formats a duration in milliseconds as Prometheus does, such as "15d".
@@ -52,25 +77,27 @@ func promDuration(ms int64) string {
 // configuration returns the part of a Prometheus configuration that also applies to muster. It has
 // no scrape interval, because muster does not scrape.
 func (a *API) configuration(s scope) (any, error) {
-	c := a.configOf(s)
+	strictest := slices.MinFunc(configsOf(a.cfg.State(), s), func(a, b state.TenantConfig) int {
+		return cmp.Compare(a.OutOfOrderWindow, b.OutOfOrderWindow)
+	})
 	text, err := yaml.Marshal(map[string]any{"storage": map[string]any{"tsdb": map[string]any{
-		"out_of_order_time_window": promDuration(c.OutOfOrderWindow),
-		"retention":                map[string]string{"time": promDuration(c.Retention)},
+		"out_of_order_time_window": promDuration(strictest.OutOfOrderWindow),
+		"retention":                map[string]string{"time": a.reach(s)},
 	}}})
 	return map[string]string{"yaml": string(text)}, err
 }
 
 // flags returns the Prometheus flags that are equivalent to the current settings.
 func (a *API) flags(s scope) (any, error) {
-	c, q := a.configOf(s), a.limits()
+	q := a.limits()
 	out := map[string]string{
 		"query.lookback-delta":        promDuration(defaultLookback.Milliseconds()),
 		"query.max-concurrency":       strconv.FormatInt(q.Concurrency, 10),
 		"query.max-samples":           strconv.FormatInt(q.Samples, 10),
 		"query.timeout":               promDuration(q.Timeout.Milliseconds()),
-		"storage.tsdb.retention.time": promDuration(c.Retention),
+		"storage.tsdb.retention.time": a.reach(s),
 	}
-	if c.ExperimentalFunctions {
+	if checkExperimental(a.cfg.State(), s) == nil {
 		out["enable-feature"] = "promql-experimental-functions"
 	}
 	return out, nil
@@ -84,6 +111,6 @@ func (a *API) runtimeInfo(s scope) (any, error) {
 		"reloadConfigSuccess": true, "lastConfigTime": a.startTime.UTC(), "corruptionCount": 0,
 		"goroutineCount": runtime.NumGoroutine(), "GOMAXPROCS": runtime.GOMAXPROCS(0), "GOMEMLIMIT": debug.SetMemoryLimit(-1),
 		"GOGC": strings.TrimSpace(os.Getenv("GOGC")), "GODEBUG": os.Getenv("GODEBUG"),
-		"storageRetention": promDuration(a.configOf(s).Retention),
+		"storageRetention": a.reach(s),
 	}, nil
 }
