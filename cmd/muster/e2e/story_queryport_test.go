@@ -24,7 +24,7 @@ func TestTenantsPortServesHealthChecks(t *testing.T) {
 		b := slottedBed(t, 3, 3, fewSlots)
 		b.cli(0, "settings", "set", "tenant_auth=token")
 		port := b.nodes[2].cfg.Write
-		for _, path := range []string{"/-/healthy", "/-/ready", "//-/ready"} {
+		for _, path := range []string{"/-/healthy", "/-/ready", "//-/ready", "/ready"} {
 			for _, method := range []string{http.MethodGet, http.MethodHead, http.MethodOptions} {
 				require.Equal(t, http.StatusOK, b.request(method, port, path, nil).Status, "%s %s", method, path)
 			}
@@ -33,6 +33,7 @@ func TestTenantsPortServesHealthChecks(t *testing.T) {
 		b.cli(0, "cluster", "drain", "n3")
 		require.Equal(t, http.StatusOK, b.request(http.MethodGet, port, "/-/healthy", nil).Status)
 		require.Contains(t, string(b.request(http.MethodGet, b.nodes[2].cfg.HTTP, "/-/ready", nil).Body), "is draining")
+		require.Equal(t, http.StatusServiceUnavailable, b.request(http.MethodGet, port, "/ready", nil).Status)
 		a := b.request(http.MethodGet, port, "/-/ready", nil)
 		require.Equal(t, http.StatusServiceUnavailable, a.Status)
 		require.NotContains(t, string(a.Body), "n3", "tenants learn nothing about the cluster")

@@ -74,6 +74,7 @@ func (n *Node) writeRoutes(senders *reports.Senders) http.Handler {
 	for _, method := range []string{http.MethodGet, http.MethodOptions} {
 		mux.HandleFunc(method+" /-/healthy", serveHealthy)
 		mux.HandleFunc(method+" /-/ready", n.Ready.serveTenants)
+		mux.HandleFunc(method+" /ready", n.Ready.serveTenants) // Mimir's path, which Pyrra requests when it starts
 	}
 	// The console has no pattern, so that a sender that posts to / is told the right path.
 	return toleratePathSlashes(&mux.ServeMux, console.ForTenants(ingest.UnknownPaths(n.ingest, n.tenancy.TenantOf)))
