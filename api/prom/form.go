@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"strings"
 
 	"github.com/muster-metrics/muster/tsdb/budget"
 )
@@ -74,6 +75,8 @@ func scopeOf(w http.ResponseWriter, r *http.Request) (scope, error) {
 		return scope{}, badParam("tenant", errors.New("given more than once: specify one tenant, or omit the parameter to query all tenants"))
 	case named[0] == "":
 		return scope{}, badParam("tenant", errors.New("empty value: omit the parameter to query all tenants"))
+	case strings.Contains(named[0], "|"):
+		return scope{}, badParam("tenant", errors.New("it names several tenants: omit the parameter, and select them with a matcher on the tenant label"))
 	default:
 		return scope{tenant: named[0]}, nil
 	}

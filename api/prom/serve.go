@@ -121,6 +121,7 @@ func (a *API) runAndSend(ctx context.Context, w http.ResponseWriter, r *http.Req
 		w.Header().Del(tenancy.WarningHeader) // the response has its own warnings, which also cover a form in the body
 		out.warnings = append(out.warnings, tenancy.ParameterWarnings(r.Form, strings.Join(s.configured(a.cfg.State()), "|"))...)
 	}
+	out.warnings = append(out.warnings, mimirLabelWarnings(r, a.cfg.State())...)
 	warnings := v.warnings()
 	out.warnings = append(out.warnings, warnings...)
 	if len(v.missing) == 0 {

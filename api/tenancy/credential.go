@@ -147,7 +147,8 @@ func (t *Authenticator) namesTenant(r *http.Request) bool {
 // checkHeaders refuses a request whose tenant header names a different tenant than its credential.
 func (t *Authenticator) checkHeaders(r *http.Request, tenant string) *refusal {
 	if v := t.tenantHeader(r); v != "" && v != tenant {
-		return refuse(http.StatusForbidden, "the tenant header names %s, but the credential belongs to tenant %s%s", state.Quote(v), state.Quote(tenant), frontendHint(v))
+		return refuse(http.StatusForbidden, "the tenant header names %s, but the credential belongs to tenant %s%s%s",
+			state.Quote(v), state.Quote(tenant), frontendHint(v), federationHint(v))
 	}
 	return nil
 }
@@ -156,6 +157,14 @@ func (t *Authenticator) checkHeaders(r *http.Request, tenant string) *refusal {
 func frontendHint(header string) string {
 	if header == thanosDefaultTenant {
 		return "; " + nameTenantToFrontend
+	}
+	return ""
+}
+
+// federationHint returns the advice for a refused tenant header that names several tenants, as Mimir allows.
+func federationHint(header string) string {
+	if strings.Contains(header, "|") {
+		return "; a query of several tenants needs a token that covers them: `muster tenant token create TENANT --also OTHERS --access read`"
 	}
 	return ""
 }

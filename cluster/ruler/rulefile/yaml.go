@@ -129,6 +129,10 @@ type targets map[string]any
 func (p Position) decode(n *yaml.Node, into targets) error {
 	return p.walk(n, map[string]bool{}, func(key, value *yaml.Node) error {
 		target, known := into[key.Value]
+		if !known && key.Value == "source_tenants" {
+			return p.errorf(key, "source_tenants is not supported, because a rule reads only its own tenant: remove the field and apply the group "+
+				"to each tenant, or evaluate it in Grafana or a Thanos Ruler with a token that covers the tenants (`muster tenant token create --also`)")
+		}
 		if !known {
 			return p.errorf(key, "unknown field %.64q: want %s", key.Value, strings.Join(slices.Sorted(maps.Keys(into)), ", "))
 		}
