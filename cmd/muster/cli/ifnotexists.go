@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -165,11 +164,11 @@ func tenantTexts(id string, sent map[string]any) func(object []byte) (asked, has
 		}
 		var texts [2]map[string]string
 		for i, text := range [][]byte{raw, object} {
-			specs, err := fields.ParseTenants(bytes.NewReader(text))
-			if err != nil || len(specs) != 1 {
-				return nil, nil, fmt.Errorf("parse tenant %s (the server may run a different version): %w", id, err)
+			t, err := fields.ParseServedTenant(text)
+			if err != nil {
+				return nil, nil, fmt.Errorf("parse tenant %s: %w", id, err)
 			}
-			texts[i] = specs[0].Fields
+			texts[i] = t.Fields
 		}
 		if _, isSet := sent["state"]; !isSet {
 			delete(texts[0], "state")

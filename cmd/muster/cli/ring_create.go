@@ -6,6 +6,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/muster-metrics/muster/cmd/muster/fields"
 	"github.com/muster-metrics/muster/cmd/muster/migrate"
 )
 
@@ -45,24 +46,26 @@ func ringSet(std stdio) *cli.Command {
 		Name: "set", Usage: "change a ring", ArgsUsage: "NAME", Flags: ringFlags("unchanged"),
 		Action: func(c *cli.Context) error {
 			name := c.Args().First()
-			ring, err := fetch[migrate.Ring](c, ringPath(name))
+			ring, err := fetch[fields.Object](c, ringPath(name))
 			if err != nil {
 				return err
 			}
 			if c.IsSet("replication-factor") {
-				ring.ReplicationFactor = c.Int("replication-factor")
+				ring["replication_factor"] = c.Int("replication-factor")
 			}
 			if c.IsSet("write-quorum") {
-				ring.WriteQuorum = c.String("write-quorum")
+				ring["write_quorum"] = c.String("write-quorum")
 			}
 			if c.IsSet("tenants") {
-				ring.Tenants = listOf(c, "tenants")
+				ring["tenants"] = listOf(c, "tenants")
 			}
 			if c.IsSet("nodes") {
-				ring.Nodes = listOf(c, "nodes")
+				ring["nodes"] = listOf(c, "nodes")
 			}
-			version := int64(ring.Version)
-			ring.Version, ring.Changed, ring.ChangedBy = 0, "", "" // read-only fields, set by the server
+			version := ring.Version()
+			for _, readOnly := range []string{"version", "changed", "changed_by"} {
+				delete(ring, readOnly)
+			}
 			return sendChange(c, std, "changed ring "+name, request{method: http.MethodPut, path: ringPath(name), body: ring, ifVersion: &version})
 		},
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/cmd/muster/fields"
 	"github.com/muster-metrics/muster/cmd/muster/migrate"
 )
 
@@ -35,7 +36,7 @@ func ringImport(std stdio) *cli.Command {
 			if err != nil {
 				return usageError(fmt.Errorf("%s: %w", c.String("file"), err))
 			}
-			tr, err := newTranslator(c)
+			tr, served, err := newTranslator(c)
 			if err != nil {
 				return err
 			}
@@ -48,7 +49,7 @@ func ringImport(std stdio) *cli.Command {
 			if err != nil {
 				return usageError(err)
 			}
-			done, err := importRings(c, t, tr)
+			done, err := importRings(c, t, tr, served)
 			if err != nil {
 				return err
 			}
@@ -66,13 +67,13 @@ func ringImport(std stdio) *cli.Command {
 }
 
 // newTranslator builds a hashring translator from the flags and from the cluster's members and
-// rings.
-func newTranslator(c *cli.Context) (*migrate.Translator, error) {
+// rings. It also returns the server's object for each of the translator's rings.
+func newTranslator(c *cli.Context) (*migrate.Translator, []fields.Object, error) {
 	tr := &migrate.Translator{NodeOf: map[string]string{}, Factor: c.Int("replication-factor"), ForceFactor: c.IsSet("replication-factor")}
 	for _, pair := range c.StringSlice("node") {
 		endpoint, node, ok := strings.Cut(pair, "=")
 		if !ok || endpoint == "" || node == "" {
-			return nil, usageError(fmt.Errorf("--node %q: want ENDPOINT=NODE", pair))
+			return nil, nil, usageError(fmt.Errorf("--node %q: want ENDPOINT=NODE", pair))
 		}
 		if tr.NodeOf[endpoint] != "" {
 			warnOfRepeatedKey(c, "--node "+endpoint)
@@ -81,12 +82,21 @@ func newTranslator(c *cli.Context) (*migrate.Translator, error) {
 	}
 	members, err := fetch[struct{ Members []admin.Member }](c, membersPath)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	tr.Nodes = slices.DeleteFunc(members.Members, func(n admin.Member) bool { return n.State != "active" && n.State != "draining" })
-	rings, err := fetch[ringsResponse](c, ringsPath)
+	raw, err := sendRequest(c, getRequest(ringsPath))
+	if err != nil {
+		return nil, nil, err
+	}
+	var rings ringsResponse
+	if err := decode(raw, &rings); err != nil {
+		return nil, nil, err
+	}
 	tr.Rings = rings.Rings
-	return tr, err
+	var served struct{ Rings []fields.Object }
+	err = decode(raw, &served)
+	return tr, served.Rings, err
 }
 
 // importedRing describes the effect of the import on one ring.
@@ -103,11 +113,11 @@ type importedRing struct {
 // importRings writes all rings in one atomic change, so that no tenant is temporarily routed to the
 // wrong ring. It fails if a ring was modified since it was read. Settings of an existing ring that
 // the file does not specify are kept.
-func importRings(c *cli.Context, t *migrate.Translation, tr *migrate.Translator) ([]importedRing, error) {
+func importRings(c *cli.Context, t *migrate.Translation, tr *migrate.Translator, served []fields.Object) ([]importedRing, error) {
 	var out []importedRing
 	var change struct {
-		Rings  []migrate.Ring `json:"rings"`
-		Source string         `json:"source"`
+		Rings  []fields.Object `json:"rings"`
+		Source string          `json:"source"`
 	}
 	change.Source = "hashrings.json"
 	for k := range t.Rings {
@@ -116,9 +126,10 @@ func importRings(c *cli.Context, t *migrate.Translation, tr *migrate.Translator)
 			want.Nodes = nil // a nil node list selects all nodes, including nodes that join later
 		}
 		done := importedRing{Ring: want.Name, Change: "created"}
+		ring := fields.Object{"name": want.Name, "slots": want.Slots, "write_quorum": want.WriteQuorum}
 		if i := slices.IndexFunc(tr.Rings, func(o migrate.Ring) bool { return o.Name == want.Name }); i >= 0 {
 			old := tr.Rings[i]
-			want.Version, want.Slots, want.WriteQuorum = old.Version, old.Slots, old.WriteQuorum
+			ring = served[i]
 			done.Change, done.Rebalance = "changed", !sameElements(old.Nodes, want.Nodes)
 			if !done.Rebalance && sameElements(old.Tenants, want.Tenants) && old.ReplicationFactor == want.ReplicationFactor {
 				done.Change = "unchanged"
@@ -126,7 +137,10 @@ func importRings(c *cli.Context, t *migrate.Translation, tr *migrate.Translator)
 		}
 		out = append(out, done)
 		if done.Change != "unchanged" {
-			change.Rings = append(change.Rings, *want)
+			ring["tenants"] = want.Tenants
+			ring["nodes"] = want.Nodes
+			ring["replication_factor"] = want.ReplicationFactor
+			change.Rings = append(change.Rings, ring)
 		}
 	}
 	if len(change.Rings) == 0 {

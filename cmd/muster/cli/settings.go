@@ -34,10 +34,11 @@ func settingsCommand(std stdio) *cli.Command {
 // setSettings reads the cluster settings, applies the FIELD=VALUE arguments and writes the settings
 // back. The write fails if the settings were modified concurrently.
 func setSettings(c *cli.Context, std stdio) error {
-	settings, err := fetch[map[string]any](c, settingsPath)
+	served, err := fetch[fields.Object](c, settingsPath)
 	if err != nil {
 		return err
 	}
+	settings := served.Clone()
 	version := fields.RemoveReadOnly(settings, admin.SettingsFields())
 	auth, label, before := settings["tenant_auth"], settings["split_tenant_label"], map[string]string{}
 	admin.Flatten("", settings, before)
@@ -45,6 +46,8 @@ func setSettings(c *cli.Context, std stdio) error {
 	if err != nil {
 		return usageError(err)
 	}
+	warn(c, warnings...)
+	settings, warnings = fields.KeepUnknown(settings, served, admin.SettingsFields())
 	warn(c, warnings...)
 	r := withChangeFlags(c, request{method: http.MethodPut, path: settingsPath, query: queryOf(c, "now"), body: settings, ifVersion: &version})
 	err = sendAndWarn(c, std, r, func(a admin.PutOutcome) {

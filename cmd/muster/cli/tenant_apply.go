@@ -273,21 +273,25 @@ func planTenants(c *cli.Context, cl *client, wanted []fields.Tenant) (*tenantPla
 	if err := cl.do(c.Context, getRequest(settingsPath), &settings); err != nil {
 		return nil, err
 	}
-	existing, versions := map[string]fields.Tenant{}, map[string]int64{}
+	existing, served := map[string]fields.Tenant{}, map[string]fields.Object{}
 	for _, raw := range objects {
-		var o struct{ Version int64 }
-		specs, err := fields.ParseTenants(bytes.NewReader(raw))
-		if err != nil || len(specs) != 1 || json.Unmarshal(raw, &o) != nil {
-			return nil, fmt.Errorf("parse the tenants from %s (the server may run a different version): %w", cl.where, err)
+		var object fields.Object
+		if err := decode(raw, &object); err != nil {
+			return nil, err
 		}
-		existing[specs[0].ID], versions[specs[0].ID] = specs[0], o.Version
+		t, err := fields.ParseServedTenant(raw)
+		if err != nil {
+			return nil, fmt.Errorf("parse the tenants from %s: %w", cl.where, err)
+		}
+		existing[t.ID] = t
+		served[t.ID] = object
 	}
 	plan := &tenantPlan{DryRun: c.Bool("dry-run"), Kept: []string{}, Tenants: []tenantChange{}}
 	inFile := map[string]bool{}
 	for _, t := range wanted {
 		inFile[t.ID] = true
 		before, exists := existing[t.ID]
-		change := tenantChange{ID: t.ID, Change: "~", Fields: t.Differences(before.Fields), version: versions[t.ID], body: t.Body(), query: queryOf(c, "now")}
+		change := tenantChange{ID: t.ID, Change: "~", Fields: t.Differences(before.Fields), version: served[t.ID].Version(), query: queryOf(c, "now")}
 		if exists && len(change.Fields) == 0 { // otherwise the response to the change has this warning
 			warn(c, admin.RingWarning(t.ID, t.Ring(), before.Ring())...)
 		}
@@ -302,6 +306,11 @@ func planTenants(c *cli.Context, cl *client, wanted []fields.Tenant) (*tenantPla
 		default:
 			plan.Changed++
 		}
+		body, warnings := fields.KeepUnknown(t.Body(), served[t.ID], admin.TenantFields())
+		for _, text := range warnings {
+			warn(c, "tenant "+t.ID+": "+text)
+		}
+		change.body = body
 		plan.Tenants = append(plan.Tenants, change)
 	}
 	for _, id := range sortedKeys(existing) {
@@ -311,7 +320,7 @@ func planTenants(c *cli.Context, cl *client, wanted []fields.Tenant) (*tenantPla
 			plan.Kept = append(plan.Kept, id)
 		default:
 			plan.Deleted++
-			plan.Tenants = append(plan.Tenants, tenantChange{ID: id, Change: "-", Fields: []string{}, version: versions[id]})
+			plan.Tenants = append(plan.Tenants, tenantChange{ID: id, Change: "-", Fields: []string{}, version: served[id].Version()})
 		}
 	}
 	return plan, nil
@@ -322,8 +331,8 @@ func planTenants(c *cli.Context, cl *client, wanted []fields.Tenant) (*tenantPla
 func warnOfReadOnlyFields(c *cli.Context, cl *client, wanted, actual fields.Tenant) {
 	if actual.ID != "" && wanted.ReadOnly["placement"]+wanted.ReadOnly["effective_defaults"] != "" { // the list of tenants omits these fields
 		raw, _ := cl.raw(c.Context, showTenantRequest(actual.ID)) // if the values are unknown, they get a warning
-		if shown, _ := fields.ParseTenants(bytes.NewReader(raw)); len(shown) == 1 {
-			actual = shown[0]
+		if shown, err := fields.ParseServedTenant(raw); err == nil {
+			actual = shown
 		}
 	}
 	if ignored := wanted.IgnoredFields(actual); len(ignored) > 0 {

@@ -37,10 +37,11 @@ func tenantSet(std stdio) *cli.Command {
 				std.notef("Tenant %s is unchanged: no field was given, such as --retention 30d.\n", id)
 				return nil
 			}
-			tenant, err := fetch[map[string]any](c, tenantPath(id))
+			served, err := fetch[fields.Object](c, tenantPath(id))
 			if err != nil {
 				return err
 			}
+			tenant := served.Clone()
 			version := fields.RemoveReadOnly(tenant, admin.TenantFields())
 			resetTenantFields(c, tenant)
 			for name, change := range changes {
@@ -51,6 +52,8 @@ func tenantSet(std stdio) *cli.Command {
 				}
 			}
 			maps.Copy(tenant, changes)
+			tenant, warnings := fields.KeepUnknown(tenant, served, admin.TenantFields())
+			warn(c, warnings...)
 			return putTenant(c, std, "changed tenant "+id, request{path: tenantPath(id), query: queryOf(c, "now"), body: tenant, ifVersion: &version})
 		},
 	}

@@ -72,14 +72,14 @@ func Names(text string) []string {
 
 // RemoveReadOnly removes the server-computed fields from an object so that it can be sent back in a
 // PUT. It returns the object's version.
-func RemoveReadOnly(object map[string]any, fields []admin.Field) (version int64) {
-	v, _ := object["version"].(float64)
+func RemoveReadOnly(object Object, fields []admin.Field) (version int64) {
+	version = object.Version()
 	for _, f := range fields {
 		if f.ReadOnly || f.Path == "id" {
 			delete(object, f.Path)
 		}
 	}
-	return int64(v)
+	return version
 }
 
 // allKeys returns the sorted union of the keys of both maps.

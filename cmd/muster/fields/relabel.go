@@ -34,16 +34,26 @@ func NormalizeRelabel(list *yaml.Node) (string, error) {
 	return string(text), err
 }
 
+// ruleFields returns the destination of each field of a relabel rule, by name.
+func ruleFields(r *clusterpb.RelabelRule, sources *[]*string) map[string]any {
+	return map[string]any{
+		"source_labels": sources, "separator": &r.Separator, "regex": &r.Regex, "modulus": &r.Modulus,
+		"target_label": &r.TargetLabel, "replacement": &r.Replacement, "action": &r.Action,
+	}
+}
+
+func isRuleField(name string) bool {
+	_, known := ruleFields(&clusterpb.RelabelRule{}, nil)[name]
+	return known
+}
+
 // parseRule parses a relabel rule as Prometheus does: an omitted field takes its default, and a
 // field without a value is empty.
 func parseRule(n *yaml.Node) (*clusterpb.RelabelRule, error) {
 	r := &clusterpb.RelabelRule{}
 	err := eachField(n, "a relabel rule", func(key string, line int, value *yaml.Node) (err error) {
 		var sources []*string
-		to := map[string]any{
-			"source_labels": &sources, "separator": &r.Separator, "regex": &r.Regex, "modulus": &r.Modulus,
-			"target_label": &r.TargetLabel, "replacement": &r.Replacement, "action": &r.Action,
-		}[key]
+		to := ruleFields(r, &sources)[key]
 		switch optional, isOptional := to.(**string); {
 		case to == nil:
 			return fmt.Errorf("line %d: unknown field %q", line, "relabel."+key)

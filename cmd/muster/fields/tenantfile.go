@@ -51,7 +51,7 @@ func ParseTenants(r io.Reader) ([]Tenant, error) {
 			return nil, err
 		}
 		for _, n := range list {
-			t, err := parseTenant(n)
+			t, err := parseTenant(n, (*Tenant).set)
 			if err != nil {
 				return nil, err
 			}
@@ -100,7 +100,8 @@ func checkBesideList(n *yaml.Node) error {
 	return cmp.Or(err, other)
 }
 
-func parseTenant(n *yaml.Node) (Tenant, error) {
+// parseTenant parses one tenant object, and stores each field with the given function.
+func parseTenant(n *yaml.Node, set func(t *Tenant, path string, line int, value *yaml.Node) error) (Tenant, error) {
 	t := Tenant{line: n.Line, Fields: map[string]string{"state": "active"}, ReadOnly: map[string]string{}, written: map[string]string{}}
 	err := eachField(n, "a tenant", func(key string, line int, value *yaml.Node) error {
 		if key == "limits" || key == "query" || key == "ha" || key == "otlp" || key == "rules" {
@@ -111,10 +112,10 @@ func parseTenant(n *yaml.Node) (Tenant, error) {
 				t.Fields["ha.enabled"] = "true" // an `ha` section enables HA deduplication unless it sets the `enabled` field explicitly
 			}
 			return eachField(value, key, func(field string, line int, value *yaml.Node) error {
-				return t.set(key+"."+field, line, value)
+				return set(&t, key+"."+field, line, value)
 			})
 		}
-		return t.set(key, line, value)
+		return set(&t, key, line, value)
 	})
 	if err == nil && !state.ValidTenantID(t.ID) {
 		err = fmt.Errorf("line %d: id %q: want letters, digits and ._:@=+-, at most 128, starting with a letter or a digit", t.line, t.ID)
@@ -132,10 +133,7 @@ func (t *Tenant) set(path string, line int, value *yaml.Node) (err error) {
 	case isNull(value):
 		return nil
 	case f.ReadOnly:
-		var v any
-		_ = value.Decode(&v) // an invalid value differs from the server's, which is all that matters
-		text, _ := json.Marshal(v)
-		t.ReadOnly[path] = string(text)
+		t.ReadOnly[path] = jsonOf(value)
 		return nil
 	case isDefault(f, value):
 		return nil
@@ -193,6 +191,14 @@ func (t *Tenant) set(path string, line int, value *yaml.Node) (err error) {
 	}
 	t.Fields[path] = text
 	return nil
+}
+
+// jsonOf returns a YAML value as JSON, for comparisons.
+func jsonOf(n *yaml.Node) string {
+	var v any
+	_ = n.Decode(&v) // an invalid value differs from the server's, which is all that matters
+	text, _ := json.Marshal(v)
+	return string(text)
 }
 
 // isNull reports whether a YAML field has no value, which selects its default.
