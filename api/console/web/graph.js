@@ -4,6 +4,7 @@ import uPlot from './lib/uplot.js'
 import { html, useEffect, useLayoutEffect, useMemo, useRef, useState } from './lib/ui.js'
 import { axisOf } from './axis.js'
 import { count, dateOf, isUTC, timeOfDay, zoneName } from './format.js'
+import { areaPath, closest, linePath, shapeAt, stack } from './shapes.js'
 
 export const colours = ['--c1', '--c2', '--c3', '--c4', '--c5', '--c6', '--c7', '--c8']
 
@@ -76,43 +77,74 @@ export function Spark({ times, values, of = '--c1', height = 38 }) {
   return html`<div class="spark" ref=${ref} style=${{ height: height + 'px' }} aria-hidden="true"><div ref=${at} /></div>`
 }
 
+const colourOf = (line, i) => line.of || colours[i % colours.length]
+
+/** The space around a graph's plot area, in pixels. The y axis determines the space on the left. */
+const margin = { top: 8, right: 16, bottom: 26 }
+
+/**
+ * Returns the labels of the y axis, each line's `positions` on that axis, and the plot area as `box`.
+ * `xs` and `shapes` are in pixels from the corner of the plot area.
+ */
+function layOut({ times, lines, fit, stacked, width, height, from = times[0], to = times.at(-1) }) {
+  const values = stacked ? stack(lines) : lines.map((line) => ({ tops: line.values }))
+  const { labels, position } = axisOf(values.flatMap((v) => v.tops).concat(fit && !stacked ? [] : [0]))
+  const left = Math.max(54, ...labels.map((text) => 16 + 8 * text.length))
+  const box = { left, top: margin.top, width: width - left - margin.right, height: height - margin.top - margin.bottom }
+  const pixel = (v) => (Number.isFinite(v) ? box.height * (1 - position(v) / (labels.length - 1)) : null)
+  return {
+    labels, box,
+    positions: values.map((v) => v.tops.map(position)),
+    xs: times.map((t) => (box.width * (t - from)) / (to - from) || 0),
+    shapes: values.map((v) => ({ tops: v.tops.map(pixel), bases: v.bases?.map(pixel) })),
+  }
+}
+
 /**
  * A graph with axes. Each line has a name and values. `write` formats a value, and `from` and `to`
  * bound the time axis, in seconds. A line's optional `texts` replace its values in the tooltip. The
- * y axis includes zero unless `fit` is set.
+ * y axis includes zero unless `fit` is set and the lines are not `stacked`.
  */
-export function Graph({ times, lines, write = count, fit, height = 210, label, from, to, onSelect }) {
-  const [ref, width] = useWidth(), theme = useTheme(), [tip, setTip] = useState()
-  const { labels, positions } = useMemo(() => {
-    const { labels, position } = axisOf(lines.flatMap((line) => line.values).concat(fit ? [] : [0]))
-    return { labels, positions: lines.map((line) => line.values.map(position)) }
-  }, [lines, fit])
-  const select = useRef()
-  select.current = onSelect // the plot outlives a render
-  const axisWidth = Math.max(54, ...labels.map((text) => 16 + 8 * text.length))
+export function Graph({ times, lines, write = count, fit, stacked, height = 210, label, from, to, onSelect }) {
+  const [ref, width] = useWidth(), theme = useTheme()
+  const layout = useMemo(() => layOut({ times, lines, fit, stacked, width, height, from, to }), [times, lines, fit, stacked, width, height, from, to])
+  const { labels, positions, box } = layout
+  const latest = useRef()
+  latest.current = { onSelect, layout, lines } // the plot outlives a render
   const axis = { stroke: colour('--faint'), grid: { stroke: colour('--line'), width: 1 }, ticks: { show: false }, font: '12px Inter, system-ui, sans-serif' }
   const options = width > 0 && {
-    width, height, legend: { show: false }, padding: [8, 16, 0, 0],
+    width, height, legend: { show: false }, padding: [margin.top, margin.right, 0, 0],
     tzDate: (t) => (isUTC() ? uPlot.tzDate(new Date(t * 1000), 'Etc/UTC') : new Date(t * 1000)),
-    cursor: { drag: { x: Boolean(onSelect), y: false, setScale: false }, points: { size: 7 } },
-    axes: [{ ...axis, size: 26, space: 70, values: (_, all, __, space, step) => all.map((t) => axisTime(t, step)) }, { ...axis, size: axisWidth, space: 1, splits: () => [...labels.keys()], values: () => labels }],
+    cursor: { drag: { x: Boolean(onSelect), y: false, setScale: false }, points: { show: false } },
+    axes: [{ ...axis, size: margin.bottom, space: 70, values: (_, all, __, space, step) => all.map((t) => axisTime(t, step)) }, { ...axis, size: box.left, space: 1, splits: () => [...labels.keys()], values: () => labels }],
     scales: { x: { time: true, range: (_, low, high) => [from ?? low, to ?? high] }, y: { range: () => [0, labels.length - 1] } },
     series: [{}, ...lines.map((line, i) => ({
-      label: line.name, stroke: colour(line.of || colours[i % colours.length]), width: 1.7, points: { size: 4, show: true, filter: lonely },
-      fill: lines.length === 1 && labels[0] === '0' ? colour(line.of || colours[0], 0.1) : undefined,
+      label: line.name, stroke: colour(colourOf(line, i)), width: stacked ? 1 : 1.7, points: { size: 4, show: true, filter: lonely },
+      fill: !stacked && lines.length === 1 && labels[0] === '0' ? colour(colourOf(line, i), 0.1) : undefined,
     }))],
     hooks: {
-      setCursor: [(u) => setTip(u.cursor.idx == null || u.cursor.left < 0 ? undefined : { at: u.cursor.idx, left: u.cursor.left + axisWidth })],
-      setSelect: [(u) => u.select.width > 4 && select.current?.(u.posToVal(u.select.left, 'x'), u.posToVal(u.select.left + u.select.width, 'x'))],
+      drawAxes: stacked ? [(u) => fillAreas(u, latest.current)] : [],
+      setSelect: [(u) => u.select.width > 4 && latest.current.onSelect?.(u.posToVal(u.select.left, 'x'), u.posToVal(u.select.left + u.select.width, 'x'))],
     },
   }
-  const data = [times, ...positions]
-  const at = usePlot(options, data, [width, height, theme, from, to, labels.join(), lines.map((l) => l.name + l.of).join('\n')])
+  const at = usePlot(options, [times, ...positions], [width, height, theme, from, to, stacked, labels.join(), lines.map((l) => l.name + l.of).join('\n')])
   return html`
     <figure class="graph" ref=${ref} style=${{ height: height + 'px' }} role="img" aria-label=${label || lines.map((l) => l.name + ': ' + write(l.values.findLast((v) => v != null))).join(', ')}>
       <div ref=${at} />
-      ${tip && html`<${Tip} ...${tip} times=${times} lines=${lines} write=${write} width=${width} />`}
+      <${Pointer} figure=${ref} layout=${layout} times=${times} lines=${lines} write=${write} />
     </figure>`
+}
+
+/** Fills the areas of stacked lines. uPlot's bands cannot skip a line's gaps or change their sign. */
+function fillAreas({ ctx, bbox }, { layout: { shapes, xs, box }, lines }) {
+  ctx.save()
+  ctx.translate(bbox.left, bbox.top)
+  ctx.scale(bbox.width / box.width, bbox.height / box.height)
+  shapes.forEach((shape, i) => {
+    ctx.fillStyle = colour(colourOf(lines[i], i), 0.35)
+    if (shape.bases) ctx.fill(new Path2D(areaPath(shape, xs)))
+  })
+  ctx.restore()
 }
 
 /** Returns the indexes of isolated points, which need a dot because no line segment shows them. */
@@ -121,15 +153,64 @@ function lonely(plot, line) {
   return values.flatMap((v, i) => (v != null && values[i - 1] == null && values[i + 1] == null ? [i] : []))
 }
 
-function Tip({ at, left, times, lines, write, width }) {
-  const known = lines.map((line, i) => ({ ...line, value: line.values[at], of: line.of || colours[i % colours.length] })).filter((l) => l.value != null)
-  const most = known.sort((a, b) => Number.isNaN(a.value) - Number.isNaN(b.value) || b.value - a.value).slice(0, 10)
-  const place = left > width / 2 ? { right: width - left + 12 + 'px' } : { left: left + 12 + 'px' }
+/** Tracks the pointer's position in pixels from the corner of an element, while it is over the element. */
+function usePointer(ref) {
+  const [pointer, update] = useState()
+  useEffect(() => {
+    const element = ref.current, listening = new AbortController()
+    const moved = (e) => {
+      const { left, top } = element.getBoundingClientRect()
+      update({ x: e.clientX - left, y: e.clientY - top })
+    }
+    element.addEventListener('mousemove', moved, { signal: listening.signal })
+    element.addEventListener('pointerdown', moved, { signal: listening.signal }) // a touch has no movement
+    element.addEventListener('mouseleave', () => update(undefined), { signal: listening.signal })
+    return () => listening.abort()
+  }, [])
+  return pointer
+}
+
+/** Highlights the line under the pointer, and shows the tooltip. Moving the pointer does not redraw the plot. */
+function Pointer({ figure, layout: { box, xs, shapes }, times, lines, write }) {
+  const position = usePointer(figure)
+  if (!position || times.length === 0) return null
+  const pointer = { x: position.x - box.left, y: position.y - box.top }
+  if (pointer.x < 0 || pointer.x > box.width) return null
+  const hit = shapeAt(shapes, xs, pointer), column = closest(xs, pointer.x)
+  const value = lines[hit?.line]?.values[column]
+  const at = !hit || (value != null && !Number.isFinite(value)) ? column : hit.at // only the tooltip can show a NaN
+  const rows = lines.map((line, i) => ({ name: line.name, of: colourOf(line, i), value: line.values[at], text: line.texts?.[at], y: shapes[i].tops[at], pointed: i === hit?.line }))
+  const shape = shapes[hit?.line], row = rows[hit?.line]
   return html`
-    <div class="tip" style=${{ top: '6px', ...place }}>
-      <div class="soft">${dateOf(times[at] * 1000)}, ${timeOfDay(times[at] * 1000)} ${zoneName(times[at] * 1000)}</div>
-      ${most.map((l) => html`<div><i style=${{ background: `var(${l.of})` }} />${l.name}<b>${l.texts?.[at] ?? write(l.value)}</b></div>`)}
-      ${known.length > most.length && html`<div class="soft">and ${known.length - most.length} more with lower values</div>`}
+    ${hit && html`
+      <svg class="highlight" data-test="highlight" width=${box.width} height=${box.height} style=${{ left: box.left + 'px', top: box.top + 'px', color: `var(${row.of})` }}>
+        ${lines.length > 1 && html`<rect x="-3" y="-3" width=${box.width + 6} height=${box.height + 6} />`}
+        ${shape.bases && html`<path class="area" d=${areaPath(shape, xs)} />`}
+        <path class="line" d=${linePath(shape, xs)} />
+        ${row.y != null && html`<circle cx=${xs[at]} cy=${row.y} r="4.5" />`}
+      </svg>`}
+    <${Tip} ms=${times[at] * 1000} rows=${rows.filter((r) => r.value != null)} write=${write} position=${position} box=${box} />`
+}
+
+/** A plot area below this width in pixels has no room for a tooltip beside the pointer. */
+const narrowWidth = 480
+
+/** Lists the values at one time, the line under the pointer first. If the list is too long, it has only the lines at that point. */
+function Tip({ ms, rows, write, position: { x, y }, box }) {
+  const width = box.left + box.width + margin.right, height = box.top + box.height + margin.bottom
+  const narrow = box.width < narrowWidth, limit = narrow ? 3 : 10
+  const pointed = rows.find((r) => r.pointed)
+  const onlyPoint = pointed && rows.length > limit
+  const listed = rows.filter((r) => !onlyPoint || r.y === pointed.y)
+  const shown = listed.sort((a, b) => b.pointed - a.pointed || Number.isNaN(a.value) - Number.isNaN(b.value) || b.value - a.value).slice(0, limit)
+  const beside = { top: '6px', ...(x > width / 2 ? { right: width - x + 12 + 'px' } : { left: x + 12 + 'px' }) }
+  const across = { left: 0, right: 0, ...(y > height / 2 ? { bottom: height - y + 20 + 'px' } : { top: y + 20 + 'px' }) }
+  return html`
+    <div class="tip" style=${narrow ? across : beside} data-test="tip">
+      <div class="soft">${dateOf(ms)}, ${timeOfDay(ms)} ${zoneName(ms)}</div>
+      ${shown.map((r) => html`
+        <div class=${r.pointed ? 'pointed' : pointed && 'soft'} data-test=${r.pointed ? 'pointed' : 'other'}><i style=${{ background: `var(${r.of})` }} />${r.name}<b>${r.text ?? write(r.value)}</b></div>`)}
+      ${listed.length > shown.length && html`<div class="soft">and ${listed.length - shown.length} more ${onlyPoint ? 'at this point' : 'with lower values'}</div>`}
     </div>`
 }
 

@@ -7,7 +7,7 @@ import { to } from './route.js'
 
 export const openedByLink = location.pathname.endsWith('/graph')
 
-/** Replaces the link with the URL of the query view. All queries get the times and the tab of the first. */
+/** Replaces the link with the URL of the query view. All queries get the times, the tab and the stacking of the first. */
 export function followLink() {
   const link = new URLSearchParams(location.search)
   const panels = [...link.keys()].filter((key) => /^g\d+\.expr$/.test(key)).map((key) => parseInt(key.slice(1))).sort((a, b) => a - b)
@@ -20,6 +20,7 @@ export function followLink() {
     show: !graph && 'table',
     range: parseDuration(option('range_input')),
     end: Date.parse(/T[\d:.]+$/.test(end) ? end + 'Z' : end) / 1000 || '', // Prometheus writes UTC without a zone
+    stacked: (option('stacked') === '1' || option('display_mode') === 'stacked') && 1, // Prometheus 2 and 3
     step: option('step_input') || option('res_step'),
   }))
 }

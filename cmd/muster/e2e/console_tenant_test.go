@@ -147,6 +147,9 @@ func TestTheTenantsConsoleWithoutTokens(t *testing.T) {
 	for link, want := range map[string]string{
 		"g1.expr=2&g0.expr=1&g0.tab=0&g0.range_input=1h30m&g0.end_input=2026-09-21+14:13:20&g0.step_input=20": "expr=1&expr2=2&range=5400&end=1790000000&step=20",
 		"g0.expr=1&g0.tab=graph&g0.range_input=x&g0.end_input=x":                                              "expr=1",
+		"g0.expr=1&g0.tab=0&g0.stacked=1":                                                                     "expr=1&stacked=1",
+		"g0.expr=1&g0.tab=0&g0.stacked=0":                                                                     "expr=1",
+		"g0.expr=1&g0.tab=graph&g0.display_mode=stacked":                                                      "expr=1&stacked=1",
 		"g0.expr=1&g0.moment_input=2026-09-21T14:13:20Z":                                                      "expr=1&show=table&end=1790000000",
 	} {
 		b.do(chromedp.Navigate(base + "/graph?tenant=team-a&" + link))

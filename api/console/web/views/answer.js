@@ -11,7 +11,7 @@ const mostLines = 100
 /** The API's warning for a result that exceeds the limit. */
 const truncated = 'results truncated due to limit'
 
-export function Answer({ answer, show, from, to, step, complete, seconds, received, outdated, onSelect }) {
+export function Answer({ answer, show, stacked, from, to, step, complete, seconds, received, outdated, onSelect }) {
   const { resultType, result } = answer.data, warnings = (answer.warnings || []).filter((w) => w !== truncated)
   const cut = answer.warnings?.includes(truncated)
   const series = Array.isArray(result) && resultType !== 'scalar' && resultType !== 'string' ? result : [{ metric: {}, value: result }]
@@ -22,11 +22,11 @@ export function Answer({ answer, show, from, to, step, complete, seconds, receiv
       tools=${outdated ? html`<${Tag} kind="warn" icon="warn">out of date: ${!complete && 'partial '}result from ${timeOfDay(received)}<//>`
         : !complete ? html`<${Tag} kind="warn" icon="warn">incomplete<//>` : cut ? html`<${Tag} kind="warn" icon="warn">truncated: narrow it with topk()<//>` : html`<${Tag} kind="good" icon="good">complete<//>`}>
       ${series.length === 0 ? html`<${None} icon="search" title="No series match">Check the tenant, the labels and the time range.<//>`
-        : show === 'graph' && resultType === 'matrix' ? html`<${Lines} series=${series} from=${from} to=${to} step=${step} onSelect=${onSelect} />` : html`<${ResultTable} series=${series} />`}
+        : show === 'graph' && resultType === 'matrix' ? html`<${Lines} series=${series} stacked=${stacked} from=${from} to=${to} step=${step} onSelect=${onSelect} />` : html`<${ResultTable} series=${series} />`}
     <//>`
 }
 
-function Lines({ series, from, to, step, onSelect }) {
+function Lines({ series, stacked, from, to, step, onSelect }) {
   const [only, setOnly] = useState() // a series name, so that the selection survives a refresh
   const { times, lines } = useMemo(() => {
     const times = Array.from({ length: Math.round((to - from) / step) + 1 }, (_, i) => from + i * step) // includes steps without data
@@ -44,7 +44,7 @@ function Lines({ series, from, to, step, onSelect }) {
   }, [series])
   const shown = useMemo(() => (lines.some((l) => l.name === only) ? lines.filter((l) => l.name === only) : lines), [lines, only])
   return html`
-    <${Graph} times=${times} lines=${shown} write=${sample} fit height=${340} from=${from} to=${to} onSelect=${onSelect} />
+    <${Graph} times=${times} lines=${shown} write=${sample} fit stacked=${stacked} height=${340} from=${from} to=${to} onSelect=${onSelect} />
     ${shown.some((l) => l.values.some((v) => v != null && !Number.isFinite(v))) && html`<p class="small soft">NaN and infinite values are not drawn. Point at a gap to see them.</p>`}
     ${shown.some((l) => l.texts.length > 0) && html`<p class="small soft">Native histograms are drawn as their count. The table shows their buckets.</p>`}
     ${series.length > mostLines && html`<p class="small soft">The first ${mostLines} of ${exact(series.length)} series are shown. Narrow the query with topk().</p>`}

@@ -30,6 +30,7 @@ export function Query({ route, me }) {
   const { tenant = '', show = 'graph', step = '', refresh = '', metrics = '', match = '' } = route.query
   const range = isSeconds(route.query.range) ? +route.query.range : 3600
   const end = isSeconds(Math.abs(route.query.end)) ? route.query.end : ''
+  const stacked = route.query.stacked === '1'
   const historyKey = 'muster-queries' + prefix + (forTenant ? `/${me.id}/${me.created_ms}` : '')
   const whose = tenant === allCovered ? 'all tenants that your token covers' : tenant || me.id
   const exprs = expressionsOf(route.query)
@@ -60,11 +61,13 @@ export function Query({ route, me }) {
           <select aria-label="refresh" value=${refresh} onChange=${(e) => change({ refresh: e.target.value })} data-test="refresh">${refreshes.map(([v, name]) => html`<option value=${v}>${name}</option>`)}</select>`}
         <button class="button" aria-expanded=${Boolean(metrics)} onClick=${() => setQuery({ metrics: !metrics })} data-test="list-metrics"><${Icon} name="search" size=${13} />Metrics</button>
       </div>
-      <${Period} show=${show} range=${range} end=${end} step=${step} onChange=${change} />
+      <${Period} show=${show} range=${range} end=${end} step=${step} onChange=${change}>
+        ${show === 'graph' && html`<${Switch} label="graph type" value=${stacked} options=${[[false, 'Lines'], [true, 'Stacked']]} onChange=${(v) => setQuery({ stacked: v && 1 })} />`}
+      <//>
     </div></section>
     ${metrics && html`<${MetricList} tenant=${tenant} range=${range} end=${end} match=${match} onChoose=${insert} />`}
     ${exprs.map((expr, i) => html`
-      <${Panel} key=${i} query=${{ expr, tenant, show, range, end, step, refresh }} editor=${editors[i]} historyKey=${historyKey} onChange=${change} onResult=${redraw}
+      <${Panel} key=${i} query=${{ expr, tenant, show, range, end, step, refresh }} stacked=${stacked} editor=${editors[i]} historyKey=${historyKey} onChange=${change} onResult=${redraw}
         onFocus=${() => { focused.current = i }} onRemove=${exprs.length > 1 && (() => remove(i))} />`)}
     <div><button class="button" disabled=${exprs.length === exprKeys.length} onClick=${add} data-test="add-query">Add query</button></div>`
 }
@@ -72,7 +75,7 @@ export function Query({ route, me }) {
 const example = 'count by (job) (up)'
 
 /** One query's editor and result. */
-function Panel({ query, editor, historyKey, onChange, onResult, onFocus, onRemove }) {
+function Panel({ query, stacked, editor, historyKey, onChange, onResult, onFocus, onRemove }) {
   const { result, error, busy, late, run, stop } = useQuery(query)
   const [formatError, setFormatError] = useState()
   useEffect(() => { onResult(result?.received) }, [result])
@@ -115,7 +118,7 @@ function Panel({ query, editor, historyKey, onChange, onResult, onFocus, onRemov
       ${error && (error.kind === 'unavailable' ? html`
         <${Notice} kind="warn" data-test="incomplete"><div class="stack"><b>The result would be incomplete</b><span>${error.message}</span>
           <div><button class="button small" onClick=${() => run(true)} data-test="partial">Show partial result</button></div></div><//>` : html`<${Failure} of=${error} />`)}
-      ${result && html`<${Answer} ...${result} outdated=${Boolean(error || late)} onSelect=${(from, to) => onChange({ range: Math.max(60, Math.round(to - from)), end: Math.round(to) })} />`}
+      ${result && html`<${Answer} ...${result} stacked=${stacked} outdated=${Boolean(error || late)} onSelect=${(from, to) => onChange({ range: Math.max(60, Math.round(to - from)), end: Math.round(to) })} />`}
       ${!query.expr && !onRemove && html`<section class="card"><${None} icon="query" title="Enter a query">Try <button class="link plain" style=${{ display: 'inline' }} onClick=${() => replace(example)}><code>${example}</code></button><//></section>`}
     </div>`
 }
@@ -136,19 +139,33 @@ const Earlier = ({ historyKey, onChoose }) => {
       <option value="">history</option>${all.map((e) => html`<option value=${e}>${e.length > 100 ? e.slice(0, 100) + '…' : e}</option>`)}</select>`
 }
 
+/** Buttons that move the time range by half its length. A range that reaches the present follows it again. */
+function Shift({ range, end, onChange }) {
+  const shift = (direction) => {
+    const now = Date.now() / 1000
+    const next = Math.round(+end || now) + direction * Math.ceil(range / 2)
+    onChange({ end: direction > 0 && next + Math.min(60, range / 4) > now ? '' : next }) // the margin covers the time since the first step back
+  }
+  const button = (name, icon, direction, disabled) => html`
+    <button class="button small" aria-label=${name} title=${`${name} by ${duration(range / 2)}`} disabled=${disabled} onClick=${() => shift(direction)} data-test=${name}><${Icon} name=${icon} size=${13} /></button>`
+  return html`<div class="row tight">${button('earlier', 'previous', -1, false)}${button('later', 'next', 1, !end || end * 1000 > Date.now())}</div>`
+}
+
 /** Inputs for the query's time range, with a precision of one second, and for its step. */
-function Period({ show, range, end, step, onChange }) {
+function Period({ show, range, end, step, onChange, children }) {
   const to = end ? end * 1000 : Date.now()
   const field = (name, ms, choose) => html`
     <label class="row tight small soft">${name}<input type="datetime-local" step="1" style=${{ width: 'auto' }} value=${toField(ms)} data-test=${name}
       onChange=${(e) => { const at = fromField(e.target.value) / 1000; if (at) choose(at) }} /></label>`
   return html`
     <div class="row">
+      ${show === 'graph' && html`<${Shift} range=${range} end=${end} onChange=${onChange} />`}
       ${show === 'graph' && field('from', to - range * 1000, (at) => at < to / 1000 && onChange({ range: Math.round(to / 1000 - at), end: Math.round(to / 1000) }))}
       ${field(show === 'graph' ? 'to' : 'at', to, (at) => onChange({ end: at }))}
       <span class="small soft">${zoneName(to)}</span>
       ${show === 'graph' && html`
         <label class="row tight small soft">step<input key=${step} class="step-field" defaultValue=${step} placeholder=${`auto: ${defaultStep(range)}s`} data-test="step"
           onChange=${(e) => onChange({ step: e.target.value.trim() })} /></label>`}
+      ${children}
     </div>`
 }
