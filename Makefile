@@ -58,7 +58,7 @@ MAINTENANCE := TestSamplesWrittenDuringMaintenanceSurviveARestart
 
 .PHONY: programs
 programs:
-	@scripts/programs.sh $(BUILD) prometheus promtool haproxy nginx chromium minio rclone openssl
+	@scripts/programs.sh $(BUILD) prometheus promtool prometheus-alertmanager haproxy nginx chromium minio rclone openssl
 
 .PHONY: test-all
 test-all: build programs ## run the slower tests, with real processes and senders, a browser, the deb and the last release; installs its dependencies

@@ -45,6 +45,8 @@ type RestoreRequest struct {
 	// Prune deletes the tenants and rings that are not in the archive, including the tenants'
 	// samples.
 	Prune bool
+	// KeepTokens leaves the tokens of operators and of existing tenants as they are.
+	KeepTokens bool
 	// Confirm must be this cluster's name in order to restore an archive from another cluster.
 	Confirm string
 	DryRun  bool
@@ -79,7 +81,7 @@ func (n *Node) Restore(ctx context.Context, r RestoreRequest) (*RestoreResult, e
 			return nil, &state.RefusedError{Refusal: refusal}
 		}
 		now := n.Time().UnixMilli()
-		diff := state.Compare(st, r.Archive.State, r.Prune, now)
+		diff := state.Compare(st, r.Archive.State, state.RestoreOptions{Prune: r.Prune, KeepTokens: r.KeepTokens, NowMs: now})
 		result := &RestoreResult{Difference: diff}
 		if diff.Empty() {
 			return result, nil

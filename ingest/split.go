@@ -29,7 +29,7 @@ type tenantPart struct {
 // The home argument is the tenant that sent the request, and the routingView holds that tenant's
 // settings.
 func (i *Ingester) writeRelabeled(ctx context.Context, home string, by routingView, b *batch, repeat bool) (*account.Result, error) {
-	split, err := relabel.New(b.wire, home, by.view.SplitLabel)
+	split, err := relabel.New(b.wire, home, by.view.SplitLabel, by.view.KeepsSplitLabel)
 	if err != nil {
 		return nil, err
 	}

@@ -145,5 +145,5 @@ func (i *Ingester) RelabelTrial(tenant string, rules []*promrelabel.Config) (*re
 		}
 		rules = t.Relabel
 	}
-	return &relabel.Trial{Tenant: tenant, Label: v.SplitLabel, Rules: rules}, nil
+	return &relabel.Trial{Tenant: tenant, Label: v.SplitLabel, KeepsLabel: v.KeepsSplitLabel, Rules: rules}, nil
 }

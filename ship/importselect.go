@@ -33,8 +33,10 @@ type Selection struct {
 	Match [][]*labels.Matcher
 	// Label is the cluster's split_tenant_label, or "".
 	Label string
-	// Split assigns each series to the tenant in its Label, and removes that label.
+	// Split assigns each series to the tenant in its Label, and removes that label unless Keep is true.
 	Split bool
+	// Keep is the cluster's keep_split_label.
+	Keep bool
 	// Home is the tenant of all other series.
 	Home string
 
@@ -52,7 +54,7 @@ type share struct {
 
 	// These fields ignore the time limits, so that a block's key does too.
 	series, samples uint64
-	stripped        uint64 // series that lose a label of their own
+	labelled        uint64 // series of a split that are written with the label
 	digest          uint64 // sum of the series' hashes
 
 	inRange bool
@@ -71,8 +73,12 @@ func (s *Selection) Add(ctx context.Context, b ImportBlock) (added int, _ error)
 		if b.isClusterLabel(s.Label) {
 			external = cmp.Or(external, b.Thanos.Labels[s.Label])
 		}
-		b.Added = labels.NewBuilder(b.Added).Del(s.Label).Labels()
-		b.formerAdded = labels.NewBuilder(b.formerAdded).Del(s.Label).Labels()
+		stored := ""
+		if s.Keep {
+			stored = external
+		}
+		b.Added = labels.NewBuilder(b.Added).Set(s.Label, stored).Labels() // an empty value removes the label
+		b.formerAdded = labels.NewBuilder(b.formerAdded).Set(s.Label, stored).Labels()
 	}
 	shares, series, err := s.divide(ctx, &b, external)
 	if err != nil {
@@ -116,7 +122,7 @@ func (s *Selection) divide(ctx context.Context, b *ImportBlock, external string)
 		one.samples += samples
 		one.digest += labels.StableHash(ls)
 		if s.Split && sent.Get(s.Label) != "" {
-			one.stripped++
+			one.labelled++
 		}
 		if b.isInRange(metas) {
 			one.noteImported(sent)
@@ -181,7 +187,7 @@ func (b ImportBlock) withShare(h *share, allSeries uint64) ImportBlock {
 	if h.series < allSeries {
 		b.seriesKey = fmt.Sprintf(" series %d %x", h.series, h.digest)
 	}
-	if h.stripped > 0 {
+	if h.labelled > 0 && !h.of.Keep {
 		b.splitKey = " without " + h.of.Label
 	}
 	return b
@@ -193,20 +199,28 @@ func (b ImportBlock) For(to ImportTarget) ImportBlock {
 	return b
 }
 
-// RemovedLabel returns the name of the label by which the import is split, or "".
-func (b ImportBlock) RemovedLabel() string {
+// splitLabel returns the name of the label by which the import is split, or "".
+func (b ImportBlock) splitLabel() string {
 	if b.share == nil || !b.share.of.Split {
 		return ""
 	}
 	return b.share.of.Label
 }
 
-// MayMerge reports whether two selected series may differ only in RemovedLabel.
-func (b ImportBlock) MayMerge() bool {
-	return b.share != nil && b.share.stripped > 0 && b.share.stripped < b.share.series
+// RemovedLabel returns the name of the label that a split removes, or "".
+func (b ImportBlock) RemovedLabel() string {
+	if b.share != nil && b.share.of.Keep {
+		return ""
+	}
+	return b.splitLabel()
 }
 
-// KeptLabel returns some of the values of the split label that the import keeps, although a write would remove them.
+// MayMerge reports whether two selected series may differ only in RemovedLabel.
+func (b ImportBlock) MayMerge() bool {
+	return b.RemovedLabel() != "" && b.share.labelled > 0 && b.share.labelled < b.share.series
+}
+
+// KeptLabel returns some of the values of the split label in an import that is not split.
 func (b ImportBlock) KeptLabel() []string {
 	if b.share == nil {
 		return nil
@@ -226,10 +240,10 @@ func (b ImportBlock) Selected(set storage.ChunkSeriesSet) storage.ChunkSeriesSet
 // index, so that a split does not read the whole block for each tenant.
 func (b ImportBlock) series(ctx context.Context, block *blockdir.Reader, within tombstones.Interval) storage.ChunkSeriesSet {
 	matcher := &labels.Matcher{} // all series
-	label := b.RemovedLabel()
+	label := b.splitLabel()
 	if label != "" && !b.unsorted && !b.MayChange(label) {
 		matcher = labels.MustNewMatcher(labels.MatchEqual, label, b.share.tenant)
-		if b.share.stripped < b.share.series {
+		if b.share.labelled < b.share.series {
 			matcher = labels.MustNewMatcher(labels.MatchRegexp, label, "|"+regexp.QuoteMeta(b.share.tenant))
 		}
 	}

@@ -79,6 +79,26 @@ func TestASplitImportRemovesTheLabelAndMergesEqualSeries(t *testing.T) {
 	}
 }
 
+func TestASplitImportCanKeepTheLabel(t *testing.T) {
+	split := func(b ImportBlock, keep bool) map[string][]ImportBlock {
+		s := Selection{Label: "team", Split: true, Keep: keep, Home: "a"}
+		_, err := s.Add(t.Context(), b)
+		require.NoError(t, err)
+		return s.Blocks
+	}
+	b := blockOfSeries(t, `m`, `m{team="a"}`, `m{team="b"}`, `n{team="b",z="1"}`)
+	kept := split(b, true)
+	require.Equal(t, map[string]int{"a m{}": 10, `a m{team="a"}`: 10, `b m{team="b"}`: 10, `b n{team="b", z="1"}`: 10}, samplesOfShares(t, kept))
+	require.False(t, kept["a"][0].MayMerge())
+	require.NotEqual(t, split(b, false)["b"][0].key(""), kept["b"][0].key(""), "other series must not count as imported")
+	require.Equal(t, sharesOf(t, b, "", `{team="b"}`)["a"][0].key(""), kept["b"][0].key(""), "the same series must")
+
+	b.setAdded(map[string]string{"team": "c"})
+	b.Ignore([]string{"team"}) // writes have the external label nevertheless
+	want := map[string]int{`c m{team="c"}`: 10, `a m{team="a"}`: 10, `b m{team="b"}`: 10, `b n{team="b", z="1"}`: 10}
+	require.Equal(t, want, samplesOfShares(t, split(b, true)))
+}
+
 func TestASplitImportKeepsHistogramsAndAppliesTombstones(t *testing.T) {
 	shares := sharesOf(t, foreignBlock(t), "site", `{tenant_id="",exported_tenant_id=""}`)
 	require.Equal(t, map[string]int{"fra m{}": 10, "own m{}": 6}, samplesOfShares(t, shares))

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/api/rules"
+	"github.com/muster-metrics/muster/api/tokenuse"
 	"github.com/muster-metrics/muster/cluster"
 	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/cluster/pki"
@@ -107,6 +108,8 @@ type Config struct {
 	SenderWarnings func(ctx context.Context, st, next *state.State) []string
 	// StoppedTenants returns the last write of each tenant whose senders have stopped. It may be nil.
 	StoppedTenants func() map[string]time.Time
+	// TokenUses has the last uses of tenant tokens. By default, no use is known.
+	TokenUses *tokenuse.Tracker
 	// RuleGroups returns the state of a tenant's rule groups, or of all groups for "". It may be nil.
 	RuleGroups func(ctx context.Context, tenant string) []rules.GroupSummary
 	// DoubledMetrics returns the files' recorded metrics that a sender also writes. It may be nil.
@@ -134,6 +137,9 @@ func New(node Node, cfg Config) http.Handler {
 	cfg.JoinTimeout = cmp.Or(cfg.JoinTimeout, 5*time.Minute)
 	if cfg.Waiting == nil {
 		cfg.Waiting = func() string { return "" }
+	}
+	if cfg.TokenUses == nil {
+		cfg.TokenUses = tokenuse.New(tokenuse.Config{})
 	}
 	a := &api{
 		node: node, cfg: cfg, log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), mux: http.NewServeMux(),

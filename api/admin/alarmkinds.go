@@ -45,6 +45,8 @@ const (
 	alarmRefusedSamples
 	alarmRefusedRequests
 	alarmUnauthorized
+	alarmTokenRefused
+	alarmTokenExpires
 	alarmForbidden
 	alarmRateLimit
 	alarmRelabelling
@@ -127,6 +129,8 @@ var alarmKinds = [alarmKindCount]struct {
 	alarmRefusedSamples:     {manual: "docs/troubleshoot.md#400-samples-are-refused"},
 	alarmRefusedRequests:    {manual: "docs/write-api.md#answers"},
 	alarmUnauthorized:       {manual: "docs/troubleshoot.md#401-unauthorized"},
+	alarmTokenRefused:       {manual: "docs/troubleshoot.md#401-unauthorized"},
+	alarmTokenExpires:       {manual: "docs/rotate-tokens.md"},
 	alarmForbidden:          {manual: "docs/troubleshoot.md#403-forbidden"},
 	alarmRateLimit:          {manual: "docs/troubleshoot.md#429-too-many-requests"},
 	alarmRelabelling:        {manual: "docs/tenants.md#relabeling"},

@@ -48,14 +48,18 @@ func (k *KeptData) String() string {
 // keptData returns a tenant's current size, with the tokens and rules that it has in st.
 func (a *api) keptData(ctx context.Context, st *state.State, id string) *KeptData {
 	size := a.node.TenantSize(ctx, id)
-	k := &KeptData{Bytes: size.Bytes, Unmeasured: size.Silent}
-	for _, token := range st.TenantWithData(id).GetTokens() {
-		k.Tokens = append(k.Tokens, token.GetId())
-	}
+	k := &KeptData{Bytes: size.Bytes, Unmeasured: size.Silent, Tokens: tokenIDs(st.TenantWithData(id).GetTokens())}
 	for _, file := range st.StoredRuleFiles(id) {
 		k.RuleNamespaces = append(k.RuleNamespaces, file.GetNamespace())
 	}
 	return k
+}
+
+func tokenIDs(tokens []*clusterpb.TenantToken) (ids []string) {
+	for _, token := range tokens {
+		ids = append(ids, token.GetId())
+	}
+	return ids
 }
 
 // afterUndelete splits a PutTenant with undelete into the state after the undeletion and the
@@ -70,7 +74,7 @@ func afterUndelete(st *state.State, cmd *clusterpb.Command, now int64) (*state.S
 
 // keptDataNotes describes the data of each restorable tenant that a restore of the snapshot undeletes
 // or destroys. It must run before the restore, while the nodes have the samples.
-func (a *api) keptDataNotes(ctx context.Context, snapshot *state.State) (notes []string) {
+func (a *api) keptDataNotes(ctx context.Context, snapshot *state.State, o state.RestoreOptions) (notes []string) {
 	ctx, cancel := context.WithTimeout(ctx, a.cfg.ReadTimeout)
 	defer cancel()
 	st := a.node.State()
@@ -79,7 +83,10 @@ func (a *api) keptDataNotes(ctx context.Context, snapshot *state.State) (notes [
 		switch restored := snapshot.Tenant(id); {
 		case restored == nil || ts.GetKept() == nil:
 		case ts.GetPruned():
-			notes = append(notes, fmt.Sprintf("the restore brings back the pruned tenant %s with %s", id, a.keptData(ctx, snapshot, id)))
+			back := a.keptData(ctx, snapshot, id)
+			tokens, _ := state.TokensAfterRestore(st, snapshot, id, o)
+			back.Tokens = tokenIDs(tokens)
+			notes = append(notes, fmt.Sprintf("the restore brings back the pruned tenant %s with %s", id, back))
 		default:
 			lost := a.keptData(ctx, st, id)
 			for _, token := range restored.GetTokens() {

@@ -322,6 +322,11 @@ func (a *rulesAPI) ruleWarnings(st *state.State, cmd *clusterpb.Command) []strin
 		w.addf("rules are not evaluated while the tenant is suspended; `muster tenant set %s --state active` resumes it", id)
 	}
 	a.checkAlertmanager(&w, next, id)
+	for _, f := range cmd.GetPutRules().GetFiles() {
+		for _, text := range rules.SplitLabelWarnings(next, id, f) {
+			w.addf("%s", text)
+		}
+	}
 	return w.lines
 }
 

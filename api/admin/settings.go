@@ -17,6 +17,7 @@ type settingsObject struct {
 	TenantAuth             *string     `json:"tenant_auth"`
 	TenantCertificateField *string     `json:"tenant_certificate_field"`
 	SplitTenantLabel       *string     `json:"split_tenant_label"`
+	KeepSplitLabel         *bool       `json:"keep_split_label,omitempty"`
 	AutoCreateTenants      *bool       `json:"auto_create_tenants"`
 	MaxTenants             *int64      `json:"max_tenants"`
 	TenantDefaults         *specObject `json:"tenant_defaults"`
@@ -50,7 +51,7 @@ func showSettings(st *state.State) (object, error) {
 	s := st.Settings()
 	auth, defaults, dead := tenantAuths[s.GetTenantAuth()], specOf(s.GetTenantDefaults()), durationOf(s.GetDeadAfterMs())
 	return object{settingsObject{
-		DeletionDelay: deletionDelayOf(st), History: historyOf(st), IgnoredLabels: ignoredLabelsOf(st),
+		DeletionDelay: deletionDelayOf(st), History: historyOf(st), IgnoredLabels: ignoredLabelsOf(st), KeepSplitLabel: keepSplitLabelOf(st),
 		DefaultTenant: &s.DefaultTenant, TenantLabel: &s.TenantLabel, ReplicaLabel: &s.ReplicaLabel,
 		TenantAuth: &auth, TenantCertificateField: &s.TenantCertificateField, SplitTenantLabel: &s.SplitTenantLabel,
 		AutoCreateTenants: &s.AutoCreateTenants, MaxTenants: &s.MaxTenants, TenantDefaults: &defaults,
@@ -66,6 +67,14 @@ func historyOf(st *state.State) *string {
 		return nil
 	}
 	return new(state.HistoryOf(st.Settings()))
+}
+
+// keepSplitLabelOf returns the setting keep_split_label, or nil if the cluster version does not support it.
+func keepSplitLabelOf(st *state.State) *bool {
+	if !st.Supports(state.KeptSplitLabel) {
+		return nil
+	}
+	return new(st.Settings().GetKeepSplitLabel())
 }
 
 func (a *clusterAPI) settings(_ *http.Request, st *state.State) (object, error) {
@@ -103,6 +112,7 @@ func (o settingsObject) settings() (*clusterpb.Settings, error) {
 	override(&s.ReplicaLabel, o.ReplicaLabel)
 	override(&s.TenantCertificateField, o.TenantCertificateField)
 	override(&s.SplitTenantLabel, o.SplitTenantLabel)
+	override(&s.KeepSplitLabel, o.KeepSplitLabel)
 	override(&s.AutoCreateTenants, o.AutoCreateTenants)
 	override(&s.MaxTenants, o.MaxTenants)
 	override(&s.History, o.History)

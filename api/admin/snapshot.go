@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
@@ -64,11 +65,15 @@ type Restored struct {
 	FieldWarnings
 }
 
-// postSnapshot restores tenants, ring definitions, settings and operator tokens from the archive in
-// the body. `?prune=true` deletes objects that are not in the archive; `?confirm=NAME` accepts an
-// archive from another cluster.
+// postSnapshot restores tenants, ring definitions, settings and tokens from the archive in the body.
+// `?prune=true` deletes objects that are not in the archive; `?keep_tokens=true` leaves existing tokens
+// as they are; `?confirm=NAME` accepts an archive from another cluster.
 func (a *lifecycleAPI) postSnapshot(w http.ResponseWriter, r *http.Request, dry bool) (any, error) {
 	prune, err := boolParameter(r, "prune")
+	if err != nil {
+		return nil, err
+	}
+	keepTokens, err := boolParameter(r, "keep_tokens")
 	if err != nil {
 		return nil, err
 	}
@@ -76,13 +81,13 @@ func (a *lifecycleAPI) postSnapshot(w http.ResponseWriter, r *http.Request, dry 
 	if err != nil {
 		return nil, err
 	}
-	keptNotes := a.keptDataNotes(r.Context(), archive.State)
+	keptNotes := a.keptDataNotes(r.Context(), archive.State, state.RestoreOptions{Prune: prune, KeepTokens: keepTokens, NowMs: a.node.Time().UnixMilli()})
 	refusedSenders := a.senderWarnings(r.Context(), a.node.State(), archive.State)
 	c := callerOf(r)
 	ctx, cancel := context.WithTimeout(r.Context(), a.cfg.ChangeTimeout)
 	defer cancel()
 	res, err := a.node.Restore(ctx, cluster.RestoreRequest{
-		Archive: archive, Prune: prune, Confirm: r.URL.Query().Get("confirm"), DryRun: dry, Actor: c.actor, Source: c.source,
+		Archive: archive, Prune: prune, KeepTokens: keepTokens, Confirm: r.URL.Query().Get("confirm"), DryRun: dry, Actor: c.actor, Source: c.source,
 	})
 	if err != nil {
 		return nil, err
@@ -94,7 +99,7 @@ func (a *lifecycleAPI) postSnapshot(w http.ResponseWriter, r *http.Request, dry 
 		Outcome:  outcomeOf(res.Answer),
 	}
 	out.Notes = append(out.Notes, keptNotes...)
-	out.Warnings = append(refusedSenders, a.restoreWarnings(archive.State, res.Difference.Objects)...)
+	out.Warnings = slices.Concat(refusedSenders, res.Difference.Warnings, a.restoreWarnings(archive.State, res.Difference.Objects))
 	out.DryRun = dry
 	if res.Answer == nil {
 		out.Revision = a.node.State().Revision()

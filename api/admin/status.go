@@ -158,6 +158,7 @@ func (a *clusterAPI) status(w http.ResponseWriter, r *http.Request) {
 	if a.cfg.StoppedTenants != nil {
 		status.addStoppedTenants(a.cfg.StoppedTenants())
 	}
+	status.addTokens(st, a.cfg.TokenUses.Alarms(st), a.node.Time())
 	if address := st.Member(a.cfg.Name).GetHttpAddress(); address != "" {
 		status.NodeURL = "http://" + address + "/"
 	}

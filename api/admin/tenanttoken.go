@@ -3,7 +3,8 @@ package admin
 import (
 	"cmp"
 	"net/http"
-	"time"
+	"slices"
+	"strings"
 
 	"github.com/muster-metrics/muster/cluster/pki"
 	"github.com/muster-metrics/muster/cluster/state"
@@ -15,8 +16,7 @@ func tenantsWithToken(st *state.State, now int64, mustWrite bool) map[string]boo
 	covered := map[string]bool{}
 	st.WalkTenants("", func(t *clusterpb.Tenant) bool {
 		for _, token := range t.GetTokens() {
-			expired := token.GetExpiresMs() != 0 && token.GetExpiresMs() <= now
-			if expired || (mustWrite && !state.TokenAllows(token, true)) {
+			if state.TokenExpired(token, now) || (mustWrite && !state.TokenAllows(token, true)) {
 				continue
 			}
 			for _, id := range append(state.AlsoCovered(st, token), t.GetId()) {
@@ -28,33 +28,89 @@ func tenantsWithToken(st *state.State, now int64, mustWrite bool) map[string]boo
 	return covered
 }
 
+// TenantTokens lists the tokens that cover a tenant.
+type TenantTokens struct {
+	Tokens []Token `json:"tokens"`
+	// Missing names the members whose recent uses of the tokens are unknown.
+	Missing []string `json:"missing,omitempty"`
+}
+
+// coveringTokens returns a tenant's own tokens, followed by the other tenants' tokens that cover it, and their owners.
+func coveringTokens(st *state.State, t *clusterpb.Tenant) (tokens []*clusterpb.TenantToken, owners []*clusterpb.Tenant) {
+	tokens = slices.Clone(t.GetTokens())
+	owners = slices.Repeat([]*clusterpb.Tenant{t}, len(tokens))
+	st.WalkTenants("", func(other *clusterpb.Tenant) bool {
+		for _, token := range other.GetTokens() {
+			if state.AlsoCovers(token, t) {
+				tokens = append(tokens, token)
+				owners = append(owners, other)
+			}
+		}
+		return true
+	})
+	return tokens, owners
+}
+
 func (a *tenantAPI) tenantTokens(r *http.Request, st *state.State) (object, error) {
 	t := st.Tenant(r.PathValue("id"))
 	if t == nil {
 		return object{}, notFound("there is no tenant %q", r.PathValue("id"))
 	}
-	o, err := listOf("tokens", t.GetTokens(), func(token *clusterpb.TenantToken) object {
-		return object{body: Token{
-			ID: token.GetId(), Tenant: t.GetId(), Access: state.AccessText(token.GetAccess()), Also: state.AlsoCovered(st, token),
+	tokens, owners := coveringTokens(st, t)
+	list := TenantTokens{Tokens: []Token{}, Missing: a.cfg.TokenUses.Refresh(r.Context(), tokens...)}
+	now := a.node.Time().UnixMilli()
+	for i, token := range tokens {
+		list.Tokens = append(list.Tokens, Token{
+			ID: token.GetId(), Name: token.GetName(), Tenant: owners[i].GetId(), Access: state.AccessText(token.GetAccess()), Also: state.AlsoCovered(st, token),
 			Created: timeText(token.GetCreatedMs()), By: token.GetCreatedBy(), Expires: timeText(token.GetExpiresMs()),
-			Expired: token.GetExpiresMs() != 0 && token.GetExpiresMs() <= time.Now().UnixMilli(),
-		}}
-	})
-	o.version = t.GetVersion()
-	return o, err
+			Expired:     state.TokenExpired(token, now),
+			ExpiresSoon: a.cfg.TokenUses.ExpiresInUse(owners[i], token),
+			ReplacedBy:  state.ReplacementOf(owners[i], token).GetId(),
+			LastUse:     lastUseOf(a.cfg.TokenUses.Of(token)),
+		})
+	}
+	return object{list, t.GetVersion()}, nil
+}
+
+// tenantTokenRequest describes a new token.
+type tenantTokenRequest struct {
+	Name    string    `json:"name"`
+	Expires *duration `json:"expires"`
+	Access  *string   `json:"access"`
+	Also    []string  `json:"also"`
+	// Replaces is the ID or the name of the token from which the omitted fields are copied.
+	Replaces string `json:"replaces"`
+}
+
+// NewTenantToken is the response to the creation of a tenant token. A dry run has only the Outcome and Replaces.
+type NewTenantToken struct {
+	ID     string `json:"id,omitempty"`
+	Name   string `json:"name,omitempty"`
+	Tenant string `json:"tenant,omitempty"`
+	Access string `json:"access,omitempty"`
+	Token  string `json:"token,omitempty"`
+	// Expires is left out if the token never expires.
+	Expires string   `json:"expires,omitempty"`
+	Also    []string `json:"also,omitempty"`
+	// Replaces is the ID of the rotated token, if it still has to be revoked.
+	Replaces string `json:"replaces,omitempty"`
+	Outcome
 }
 
 func (a *tenantAPI) createTenantToken(r *http.Request) (change, error) {
 	id := r.PathValue("id")
-	var o struct {
-		Expires *duration `json:"expires"`
-		Access  *string   `json:"access"`
-		Also    []string  `json:"also"`
-	}
+	var o tenantTokenRequest
 	if err := decode(r, &o); err != nil {
 		return change{}, err
 	}
-	life, err := o.Expires.milliseconds("expires")
+	if pki.ContainsToken(o.Name) {
+		return change{}, bad("name", "the name contains a token, whose secret must not be stored: want a description, such as prometheus")
+	}
+	old, err := a.replacedToken(r, id, o.Replaces)
+	if err != nil {
+		return change{}, err
+	}
+	made, err := a.tokenFor(o, old)
 	if err != nil {
 		return change{}, err
 	}
@@ -62,19 +118,8 @@ func (a *tenantAPI) createTenantToken(r *http.Request) (change, error) {
 	if err != nil {
 		return change{}, err
 	}
-	made := &clusterpb.TenantToken{Id: token.ID, Hash: token.Hash()}
-	for _, other := range o.Also {
-		made.Also = append(made.Also, &clusterpb.CoveredTenant{Id: other})
-	}
-	if o.Access != nil {
-		var ok bool
-		if made.Access, ok = state.ParseAccess(*o.Access); !ok {
-			return change{}, bad("access", "access %q: want read, write, read-write or rules", shorten(*o.Access))
-		}
-	}
-	if life != nil && *life > 0 {
-		made.ExpiresMs = a.node.Time().UnixMilli() + *life
-	}
+	made.Id = token.ID
+	made.Hash = token.Hash()
 	return change{
 		command: &clusterpb.Command{Change: &clusterpb.Command_CreateTenantToken{CreateTenantToken: &clusterpb.CreateTenantToken{
 			Tenant: id, Token: made,
@@ -82,32 +127,152 @@ func (a *tenantAPI) createTenantToken(r *http.Request) (change, error) {
 		current:      showTenant(id),
 		secretStored: func(st *state.State) bool { return st.TenantByToken(token.Hash()) != nil },
 		answer: func(out Outcome) any {
+			st := a.node.State()
+			replaces := state.TenantToken(st.Tenant(id), old.GetId()).GetId()
 			if out.DryRun {
-				return out // a dry run does not store the token, so do not return one
+				return NewTenantToken{Replaces: replaces, Outcome: out} // a dry run does not store the token, so do not return one
 			}
 			// A retried request returns the token from the first attempt, which expires earlier.
-			st := a.node.State()
 			stored := cmp.Or(state.TenantToken(st.Tenant(id), token.ID), made)
-			return struct {
-				ID     string `json:"id"`
-				Tenant string `json:"tenant"`
-				Access string `json:"access"`
-				Token  string `json:"token"`
-				// Expires is left out if the token never expires.
-				Expires string   `json:"expires,omitempty"`
-				Also    []string `json:"also,omitempty"`
-				Outcome
-			}{token.ID, id, state.AccessText(stored.GetAccess()), token.Text(), timeText(stored.GetExpiresMs()), state.AlsoCovered(st, stored), out}
+			return NewTenantToken{
+				ID: token.ID, Name: stored.GetName(), Tenant: id, Access: state.AccessText(stored.GetAccess()), Token: token.Text(),
+				Expires: timeText(stored.GetExpiresMs()), Also: state.AlsoCovered(st, stored), Replaces: replaces, Outcome: out,
+			}
 		},
 	}, nil
 }
 
+// tokenFor returns the requested token, without its ID and hash. The replaced token may be nil.
+func (a *tenantAPI) tokenFor(o tenantTokenRequest, old *clusterpb.TenantToken) (*clusterpb.TenantToken, error) {
+	st := a.node.State()
+	made := &clusterpb.TenantToken{Name: cmp.Or(o.Name, old.GetName()), Access: old.GetAccess()}
+	if st.Supports(state.NamedTokens) {
+		made.Replaces = old.GetId()
+	}
+	if o.Also == nil {
+		o.Also = state.AlsoCovered(st, old)
+	}
+	for _, other := range o.Also {
+		made.Also = append(made.Also, &clusterpb.CoveredTenant{Id: other})
+	}
+	if o.Access != nil {
+		var ok bool
+		if made.Access, ok = state.ParseAccess(*o.Access); !ok {
+			return nil, bad("access", "access %q: want read, write, read-write or rules", shorten(*o.Access))
+		}
+	}
+	given, err := o.Expires.milliseconds("expires")
+	if err != nil {
+		return nil, err
+	}
+	life := old.GetExpiresMs() - old.GetCreatedMs()
+	override(&life, given)
+	if life > 0 {
+		made.ExpiresMs = a.node.Time().UnixMilli() + life
+	}
+	return made, nil
+}
+
+// replacedToken returns a tenant's token by its ID, also after a recent removal, or by its name. It returns nil for "".
+func (a *tenantAPI) replacedToken(r *http.Request, tenant, idOrName string) (none *clusterpb.TenantToken, _ error) {
+	if idOrName == "" {
+		return none, nil
+	}
+	if pki.ContainsToken(idOrName) {
+		return nil, errSecretAsID()
+	}
+	st, err := a.stateFor(r)
+	if err != nil {
+		return nil, err
+	}
+	t := st.Tenant(tenant)
+	if t == nil {
+		return nil, notFound("there is no tenant %q", shorten(tenant))
+	}
+	if found := cmp.Or(state.TenantToken(t, idOrName), a.cfg.TokenUses.FindRemoved(t, idOrName)); found != nil {
+		return found, nil
+	}
+	var named []string
+	for _, token := range t.GetTokens() {
+		if token.GetName() == idOrName && state.ReplacementOf(t, token) == nil {
+			named = append(named, token.GetId())
+		}
+	}
+	if len(named) == 1 {
+		return state.TenantToken(t, named[0]), nil
+	}
+	if len(named) > 1 {
+		return nil, bad("replaces", "%d tokens of tenant %s have the name %s: use one of the IDs %s", len(named), tenant, idOrName, strings.Join(named, ", "))
+	}
+	if err := checkOwner(st, tenant, idOrName, "rotate"); err != nil {
+		return nil, err
+	}
+	p := notFound("tenant %s has no token %q", tenant, shorten(idOrName))
+	p.Next = "`muster tenant token list " + tenant + "` shows what exists"
+	return nil, p
+}
+
+// errSecretAsID refuses a whole token in place of its ID, before the secret reaches Raft or a message.
+func errSecretAsID() error {
+	return notFound("got a whole token: want its ID, which stands between its last two dots")
+}
+
+// checkOwner returns an error if a token in a tenant's list belongs to another tenant.
+func checkOwner(st *state.State, tenant, idOrName, verb string) error {
+	if state.TenantToken(st.Tenant(tenant), idOrName) != nil {
+		return nil
+	}
+	tokens, owners := coveringTokens(st, st.Tenant(tenant))
+	for i, token := range tokens {
+		if owner := owners[i].GetId(); owner != tenant && (token.GetId() == idOrName || token.GetName() == idOrName) {
+			p := notFound("token %s covers tenant %s, but belongs to tenant %s", state.TokenText(token), tenant, owner)
+			p.Next = "`muster tenant token " + verb + " " + owner + " " + token.GetId() + "` acts for all its tenants"
+			return p
+		}
+	}
+	return nil
+}
+
 func (a *tenantAPI) revokeTenantToken(r *http.Request) (change, error) {
-	id := r.PathValue("id")
+	tenant, id := r.PathValue("id"), r.PathValue("tid")
+	if pki.ContainsToken(id) {
+		return change{}, errSecretAsID()
+	}
+	if err := checkOwner(a.node.State(), tenant, id, "revoke"); err != nil {
+		return change{}, err
+	}
+	return a.revocation(r, tenant, id), nil
+}
+
+// Revocation is the response to the revocation of a token.
+type Revocation struct {
+	Outcome
+	// Use is omitted for join and operator tokens.
+	Use *RevokedUse `json:"use,omitempty"`
+}
+
+// RevokedUse describes the last use of a revoked tenant token.
+type RevokedUse struct {
+	LastUse
+	// Missing names the members whose recent uses of the token are unknown.
+	Missing []string `json:"missing,omitempty"`
+}
+
+// revocation returns the change that revokes a tenant's token. The members are asked for its last use afterwards, so
+// that none of them can delay the revocation.
+func (a *api) revocation(r *http.Request, tenant, id string) change {
+	before := state.TenantToken(a.node.State().Tenant(tenant), id)
 	return change{
-		command: &clusterpb.Command{Change: &clusterpb.Command_RevokeTenantToken{RevokeTenantToken: &clusterpb.RevokeTenantToken{
-			Tenant: id, Id: r.PathValue("tid"),
-		}}},
-		current: showTenant(id),
-	}, nil
+		command: &clusterpb.Command{Change: &clusterpb.Command_RevokeTenantToken{RevokeTenantToken: &clusterpb.RevokeTenantToken{Tenant: tenant, Id: id}}},
+		current: showTenant(tenant),
+		answer: func(out Outcome) any {
+			t := a.node.State().Tenant(tenant)
+			token := cmp.Or(before, state.TenantToken(t, id), a.cfg.TokenUses.FindRemoved(t, id))
+			if token == nil {
+				return Revocation{Outcome: out}
+			}
+			missing := a.cfg.TokenUses.Refresh(r.Context(), token)
+			return Revocation{out, &RevokedUse{lastUseOf(a.cfg.TokenUses.Of(token)), missing}}
+		},
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-metrics/muster/api/tokenuse"
 	"github.com/muster-metrics/muster/cluster/pki"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -30,6 +31,23 @@ type Token struct {
 	Version  uint64 `json:"version,omitempty"`
 	// Also lists the existing tenants that a tenant token covers besides its owner.
 	Also []string `json:"also,omitempty"`
+	// The remaining fields are also set only for tenant tokens.
+	Name string `json:"name,omitempty"`
+	// ExpiresSoon is true if the status warns of the token's expiry.
+	ExpiresSoon bool   `json:"expires_soon,omitempty"`
+	ReplacedBy  string `json:"replaced_by,omitempty"`
+	LastUse
+}
+
+// LastUse holds the times of a tenant token's last accepted requests. A time is omitted if no request is recorded.
+type LastUse struct {
+	LastUsed  string `json:"last_used,omitempty"` // the later of the other times
+	LastRead  string `json:"last_read,omitempty"`
+	LastWrite string `json:"last_write,omitempty"`
+}
+
+func lastUseOf(u tokenuse.Use) LastUse {
+	return LastUse{timeText(int64(u.Last())), timeText(int64(u.Read)), timeText(int64(u.Write))}
 }
 
 var roles = map[clusterpb.TokenRole]string{
@@ -172,11 +190,11 @@ func (a *api) newToken(r *http.Request) (pki.Token, error) {
 // revokeToken revokes a join, operator or tenant token.
 func (a *credentialAPI) revokeToken(r *http.Request) (change, error) {
 	id := r.PathValue("id")
+	if pki.ContainsToken(id) {
+		return change{}, errSecretAsID()
+	}
 	if tenant := tenantOfToken(a.node.State(), id); tenant != "" {
-		return change{
-			command: &clusterpb.Command{Change: &clusterpb.Command_RevokeTenantToken{RevokeTenantToken: &clusterpb.RevokeTenantToken{Tenant: tenant, Id: id}}},
-			current: showTenant(tenant),
-		}, nil
+		return a.revocation(r, tenant, id), nil
 	}
 	return change{
 		command: &clusterpb.Command{Change: &clusterpb.Command_RevokeToken{RevokeToken: &clusterpb.RevokeToken{Id: id}}},

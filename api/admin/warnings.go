@@ -100,6 +100,9 @@ func (a *api) settingsWarnings(st, next *state.State, o settingsObject) []string
 	if s.GetDefaultTenant() != st.Settings().GetDefaultTenant() && auth != "header" { // always has a value, so only a change is a request
 		w.addf("default_tenant has no effect on requests with tenant_auth=%s; it needs tenant_auth=header", auth)
 	}
+	if s.GetKeepSplitLabel() && s.GetSplitTenantLabel() == "" && !st.Settings().GetKeepSplitLabel() {
+		w.addf("keep_split_label has no effect without split_tenant_label")
+	}
 	if o.TenantLabel != nil && *o.TenantLabel == "" || o.ReplicaLabel != nil && *o.ReplicaLabel == "" {
 		w.addf("an empty tenant_label or replica_label is ignored: both are fixed when the cluster is created")
 	}
@@ -110,14 +113,30 @@ func (a *api) settingsWarnings(st, next *state.State, o settingsObject) []string
 	return w.lines
 }
 
-// senderWarnings names the tenants whose current senders the settings of next would refuse.
+// senderWarnings names the tenants whose current senders the settings of next would refuse, and the series that they
+// would store differently.
 func (a *api) senderWarnings(ctx context.Context, st, next *state.State) []string {
+	all := keptLabelWarning(st.Settings(), next.Settings())
 	if a.cfg.SenderWarnings == nil {
-		return nil
+		return all
 	}
 	ctx, cancel := context.WithTimeout(ctx, a.cfg.ReadTimeout)
 	defer cancel()
-	return a.cfg.SenderWarnings(ctx, st, next)
+	return append(a.cfg.SenderWarnings(ctx, st, next), all...)
+}
+
+// keptLabelWarning returns a warning if keep_split_label changes while series are being split.
+func keptLabelWarning(was, is *clusterpb.Settings) []string {
+	label := is.GetSplitTenantLabel()
+	if label == "" || label != was.GetSplitTenantLabel() || is.GetKeepSplitLabel() == was.GetKeepSplitLabel() {
+		return nil
+	}
+	change := "lose"
+	if is.GetKeepSplitLabel() {
+		change = "gain"
+	}
+	return []string{fmt.Sprintf("with this change of keep_split_label, the tenants' series %s the label %s and begin anew: stored samples stay in the old series, "+
+		"sums count both for five minutes, alerts start again, and both count towards active_series until the old series are inactive", change, label)}
 }
 
 // restoreWarnings returns the warnings for the objects that a restore takes from a snapshot.

@@ -67,6 +67,12 @@ func TestRequestsStayTextAndAreBounded(t *testing.T) {
 	}
 }
 
+func TestSearchFindsTheRotationOfTokens(t *testing.T) {
+	if got := theBook(t).search("rotate token")[0].Page.Title; got != "Rotate a token" {
+		t.Errorf("the first result is on the page %q", got)
+	}
+}
+
 func TestSearchRanksTheRemedyFirst(t *testing.T) {
 	for anchor, queries := range map[string][]string{
 		"no-data":               {"no data", "No Data in Grafana", "empty dashboard"},
@@ -76,6 +82,8 @@ func TestSearchRanksTheRemedyFirst(t *testing.T) {
 		"a-missing-alert":       {"missing alerts", "alert does not arrive"},
 		"a-full-disk":           {"full disk", "disk is full", "no space left on device"},
 		"a-dead-node":           {"dead node", "node crashed", "node down"},
+		"store-one-copy":        {"deduplication", "high availability"},
+		"behind-a-proxy":        {"SSO"},
 		"musternoleader":        {"MusterNoLeader"},
 	} {
 		for _, query := range queries {

@@ -52,8 +52,9 @@ func (t *Authenticator) byToken(st *state.State, r *http.Request, now time.Time,
 	if known == nil {
 		return identity{}, t.unknownToken(st, r, text, hash)
 	}
-	if end := known.GetExpiresMs(); end != 0 && end <= now.UnixMilli() {
-		return identity{}, refuse(http.StatusUnauthorized, "the tenant token %s expired at %s", known.GetId(), time.UnixMilli(end).UTC().Format(time.RFC3339))
+	if state.TokenExpired(known, now.UnixMilli()) {
+		refused := refuse(http.StatusUnauthorized, "the tenant token %s expired at %s", known.GetId(), state.TimeText(known.GetExpiresMs()))
+		return identity{}, refused.ofEnded(tenant.GetId(), known)
 	}
 	who := identity{tenant: tenant.GetId(), authenticated: true, token: known}
 	if state.CoversOthers(known) {
@@ -93,7 +94,11 @@ func (t *Authenticator) unknownToken(st *state.State, r *http.Request, text stri
 	token, err := pki.ParseToken(text)
 	switch {
 	case err == nil && token.ForTenant():
-		return refuse(http.StatusUnauthorized, "the tenant token is not known: it may have been revoked")
+		refused := refuse(http.StatusUnauthorized, "the tenant token is not known: it may have been revoked")
+		if removed := t.uses.Find(st, hash); removed != nil {
+			return refused.ofEnded(removed.Tenant, removed.Token)
+		}
+		return refused
 	case err == nil:
 		return refuse(http.StatusUnauthorized, "the credential is not a tenant token: tenant tokens begin with MUSTERT1, "+
 			"and an operator's token works on the operator port (--http.address)").finalUnless(t.namesTenant(r))

@@ -10,13 +10,17 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
 // refusal is the error response to a request that is not authenticated or not allowed.
 type refusal struct {
 	code    int
 	message string
-	tenant  string // name of the tenant, set only if it is suspended or its token lacks the access
+	tenant  string // name of the tenant, set only if it is suspended, or if its token lacks the access or has ended
+	// ended is the request's token if it has expired or was revoked.
+	ended *clusterpb.TenantToken
 	// final is true if the request itself is invalid, so that no newer control state
 	// would accept it.
 	final bool
@@ -37,6 +41,13 @@ func (r *refusal) asFinal() *refusal { return r.finalUnless(false) }
 // could accept the request.
 func (r *refusal) finalUnless(mayChange bool) *refusal {
 	r.final = !mayChange
+	return r
+}
+
+// ofEnded attributes the refusal to a tenant's expired or revoked token.
+func (r *refusal) ofEnded(tenant string, token *clusterpb.TenantToken) *refusal {
+	r.tenant = tenant
+	r.ended = token
 	return r
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/muster-metrics/muster/api/tokenuse"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -21,9 +22,11 @@ type Config struct {
 	// request, THANOS-TENANT and then X-Scope-OrgID are used.
 	TenantHeader string
 	// OnRefusal, if set, is called with the status code and message of each refused write. Its
-	// tenant argument is set only if the sender is authenticated as the tenant, but the tenant is
-	// suspended or the token is read-only.
+	// tenant argument is set only if the sender has a credential of the tenant, but the tenant is
+	// suspended, or the token is read-only, expired or recently revoked.
 	OnRefusal func(tenant string, code int, why string)
+	// TokenUses records the requests with tokens. It may be nil.
+	TokenUses *tokenuse.Tracker
 	// ReadPoint blocks until the control state includes every change acknowledged before the call,
 	// as cluster.Node.Barrier does. If it is nil, the state is assumed to be current.
 	ReadPoint func(ctx context.Context) (uint64, error)
@@ -49,6 +52,7 @@ type Authenticator struct {
 	header            string
 	onRefusal         func(tenant string, code int, why string)
 	missesRevocations func() string // returns why the control state may have lost a credential's revocation, or ""
+	uses              *tokenuse.Tracker
 	refusals          *prometheus.CounterVec
 	confirmer         confirmer
 }
@@ -62,8 +66,11 @@ func New(state func() *state.State, cfg Config) *Authenticator {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
+	if cfg.TokenUses == nil {
+		cfg.TokenUses = tokenuse.New(tokenuse.Config{})
+	}
 	return &Authenticator{
-		missesRevocations: cfg.MissesRevocations, now: cfg.Now,
+		missesRevocations: cfg.MissesRevocations, now: cfg.Now, uses: cfg.TokenUses,
 		state: state, header: cfg.TenantHeader, onRefusal: cfg.OnRefusal, confirmer: confirmer{readPoint: cfg.ReadPoint, timing: cfg.Timing},
 		refusals: promauto.With(cfg.Reg).NewCounterVec(prometheus.CounterOpts{
 			Name: "muster_tenancy_refused_total",
@@ -99,11 +106,12 @@ func (t *Authenticator) guard(kind string, write bool, writeRefusal func(http.Re
 		who, refused := t.resolve(r, write)
 		if refused != nil {
 			t.refusals.WithLabelValues(kind, strconv.Itoa(refused.code)).Inc()
-			if write && t.onRefusal != nil {
-				t.onRefusal(refused.tenant, refused.code, refused.message)
-			}
+			t.noteRefusal(refused, write)
 			writeRefusal(w, r, refused)
 			return
+		}
+		if who.token != nil {
+			t.uses.Note(who.token, write, false)
 		}
 		if who.authenticated {
 			r = r.WithContext(context.WithValue(r.Context(), authenticatedKey{}, who))
@@ -118,6 +126,18 @@ func (t *Authenticator) guard(kind string, write bool, writeRefusal func(http.Re
 		}
 		next(w, r, who.tenant)
 	})
+}
+
+// noteRefusal records a refusal for operators, who also learn the name of an expired or revoked token.
+func (t *Authenticator) noteRefusal(refused *refusal, write bool) {
+	why := refused.message
+	if refused.ended != nil {
+		t.uses.Note(refused.ended, write, true)
+		why = "the tenant token " + state.TokenText(refused.ended) + " " + state.TokenEndText(refused.ended, t.now().UnixMilli())
+	}
+	if write && t.onRefusal != nil {
+		t.onRefusal(refused.tenant, refused.code, why)
+	}
 }
 
 // identity is the tenant of a request.
@@ -244,7 +264,7 @@ func Admit(st *state.State, id string) error {
 }
 
 func invalidTenantID(id string) *refusal {
-	return refuse(http.StatusBadRequest, "tenant %s: want letters, digits and ._:@=+-, at most 128, beginning with a letter or a digit", state.Quote(id))
+	return refuse(http.StatusBadRequest, "tenant %s: want letters, digits and ._:@=+-, at most 128, beginning with a letter or a digit%s", state.Quote(id), federationHint(id))
 }
 
 // admit checks whether the control state allows reads or writes for the tenant.

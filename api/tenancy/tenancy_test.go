@@ -1,6 +1,7 @@
 package tenancy
 
 import (
+	"context"
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
@@ -368,5 +369,26 @@ func TestATokenOnlyAllowsItsAccessInEveryMode(t *testing.T) {
 			{"read-only with a header and a certificate", header("Authorization", "Bearer "+reader, "Thanos-Tenant", "alice"), verified(pkix.Name{CommonName: "alice"}), 403, 200, "alice"},
 			{"write-only", header("Authorization", "Bearer "+writer), nil, 200, 403, "alice"},
 		})
+	}
+}
+
+func TestRecordingATokensUseAddsNoAllocationToAWrite(t *testing.T) {
+	w := newTestState(t, func(*clusterpb.Settings) {})
+	auth := New(w.State, Config{})
+	r := httptest.NewRequest(http.MethodPost, "/", nil)
+	r.Header = header("Authorization", "Bearer "+w.tokens["alice"])
+	var sink *http.Request
+	handler := auth.Write(func(_ http.ResponseWriter, r *http.Request, _ string) { sink = r })
+	rec := httptest.NewRecorder()
+	recorded := testing.AllocsPerRun(100, func() { handler.ServeHTTP(rec, r) })
+	unrecorded := testing.AllocsPerRun(100, func() {
+		who, _ := auth.resolve(r, true)
+		sink = r.WithContext(context.WithValue(r.Context(), authenticatedKey{}, who))
+	})
+	if recorded != unrecorded {
+		t.Errorf("a write has %v allocations, and its authentication alone %v", recorded, unrecorded)
+	}
+	if auth.uses.Of(Token(sink.Context())).Write == 0 {
+		t.Error("the use was not recorded")
 	}
 }

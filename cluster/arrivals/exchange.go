@@ -3,8 +3,6 @@ package arrivals
 import (
 	"context"
 	"maps"
-	"math/rand/v2"
-	"slices"
 
 	"github.com/muster-metrics/muster/cluster/fanout"
 	"github.com/muster-metrics/muster/cluster/state"
@@ -28,12 +26,7 @@ type message struct {
 func (t *Tracker) Connect(members *fanout.Group) {
 	call := fanout.Handle(members, "arrivals", func(_ context.Context, m message) (message, error) { return t.respond(m), nil })
 	t.ask = func(ctx context.Context, m message) (responses []message) {
-		peers, _ := members.Live()
-		peers = slices.DeleteFunc(peers, func(node string) bool { return node == members.Self() })
-		rand.Shuffle(len(peers), func(a, b int) { peers[a], peers[b] = peers[b], peers[a] })
-		peers = peers[:min(len(peers), peersPerRound)]
-		answers, _ := call.DoSome(ctx, m, func(node string) bool { return slices.Contains(peers, node) })
-		for _, a := range answers {
+		for _, a := range call.DoRandom(ctx, m, peersPerRound) {
 			responses = append(responses, a.Body)
 		}
 		return responses

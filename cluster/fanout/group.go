@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -180,6 +181,16 @@ func (q Call[Q, A]) DoSome(ctx context.Context, query Q, selected func(node stri
 	slices.Sort(missing)
 	slices.SortFunc(answers, func(a, b Response[A]) int { return cmp.Compare(a.Node, b.Node) })
 	return answers, missing
+}
+
+// DoRandom is like DoAll, but asks only n random live members other than this node.
+func (q Call[Q, A]) DoRandom(ctx context.Context, query Q, n int) []Response[A] {
+	peers, _ := q.group.Live()
+	peers = slices.DeleteFunc(peers, func(node string) bool { return node == q.group.Self() })
+	rand.Shuffle(len(peers), func(a, b int) { peers[a], peers[b] = peers[b], peers[a] })
+	peers = peers[:min(len(peers), n)]
+	answers, _ := q.DoSome(ctx, query, func(node string) bool { return slices.Contains(peers, node) })
+	return answers
 }
 
 // Share returns how many list entries each member may send so that the merged list has about the

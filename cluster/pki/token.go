@@ -113,6 +113,11 @@ func checkToken(ca Fingerprint, id, secret string) (Token, error) {
 // rest.
 func IsTenantToken(text string) bool { return strings.HasPrefix(text, tenantPrefix+".") }
 
+// ContainsToken reports whether the prefix of any kind of token occurs in a text.
+func ContainsToken(text string) bool {
+	return strings.Contains(text, tenantPrefix+".") || strings.Contains(text, clusterPrefix+".")
+}
+
 // ForTenant reports whether t is a tenant token.
 func (t Token) ForTenant() bool { return t.CA == (Fingerprint{}) }
 

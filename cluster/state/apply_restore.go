@@ -136,7 +136,7 @@ func restoreTenantTokens(e *edit, t *clusterpb.RestoredTenant) *clusterpb.Refusa
 	}
 	next.Tokens = nil
 	for _, tok := range t.GetTokens() {
-		if r := firstRefusal(checkName("id", "token id", tok.GetId()), checkBytes("hash", tok.GetHash(), hashLen), checkAccess(tok)); r != nil {
+		if r := firstRefusal(checkName("id", "token id", tok.GetId()), checkBytes("hash", tok.GetHash(), hashLen), checkAccess(tok), checkTokenNames(tok)); r != nil {
 			return r
 		}
 		if _, taken := e.next.tenantHashes.Get(tok.GetHash()); taken || slices.ContainsFunc(next.GetTokens(), hasID(tok.GetId())) {

@@ -180,7 +180,7 @@ func createTenantToken(e *edit, c *clusterpb.CreateTenantToken) (uint64, *cluste
 		return 0, r
 	}
 	tok := c.GetToken()
-	if r := firstRefusal(checkName("id", "token id", tok.GetId()), checkBytes("hash", tok.GetHash(), hashLen), checkExpiry(tok.GetExpiresMs(), e.timeMs), checkAccess(tok)); r != nil {
+	if r := firstRefusal(checkName("id", "token id", tok.GetId()), checkBytes("hash", tok.GetHash(), hashLen), checkExpiry(tok.GetExpiresMs(), e.timeMs), checkAccess(tok), checkTokenNames(tok)); r != nil {
 		return 0, r
 	}
 	if _, taken := e.next.tenantHashes.Get(tok.GetHash()); taken || slices.ContainsFunc(t.GetTokens(), hasID(tok.GetId())) {
@@ -196,12 +196,12 @@ func createTenantToken(e *edit, c *clusterpb.CreateTenantToken) (uint64, *cluste
 	next := copyOf(t)
 	next.Tokens = append(next.Tokens, &clusterpb.TenantToken{
 		Id: tok.GetId(), Hash: bytes.Clone(tok.GetHash()), CreatedMs: e.timeMs, ExpiresMs: tok.GetExpiresMs(), CreatedBy: e.requester(),
-		Access: tok.GetAccess(), Also: also,
+		Access: tok.GetAccess(), Also: also, Name: tok.GetName(), Replaces: tok.GetReplaces(),
 	})
 	next.Version = e.rev
 	e.setTenant(next)
 	e.next.tenantHashes, _, _ = e.next.tenantHashes.Insert(bytes.Clone(tok.GetHash()), t.GetId())
-	detail := tok.GetId()
+	detail := TokenText(tok)
 	if TokenChangesRules(tok) {
 		detail += ", reads and changes rules"
 	} else if isRestricted(tok) {
@@ -210,8 +210,22 @@ func createTenantToken(e *edit, c *clusterpb.CreateTenantToken) (uint64, *cluste
 	if len(also) > 0 {
 		detail += ", also for " + ShortList(AlsoCovered(&e.next, TenantToken(next, tok.GetId())))
 	}
+	if tok.GetReplaces() != "" {
+		detail += ", replaces " + tok.GetReplaces()
+	}
 	e.setEvent("tenant token created", t.GetId(), detail)
 	return e.rev, nil
+}
+
+// checkTokenNames validates the optional fields of the feature NamedTokens.
+func checkTokenNames(t *clusterpb.TenantToken) *clusterpb.Refusal {
+	if t.GetName() != "" && !ValidName(t.GetName()) {
+		return checkName("name", "token name", t.GetName())
+	}
+	if t.GetReplaces() != "" {
+		return checkName("replaces", "token id", t.GetReplaces())
+	}
+	return nil
 }
 
 func checkAccess(t *clusterpb.TenantToken) *clusterpb.Refusal {
@@ -235,7 +249,7 @@ func revokeTenantToken(e *edit, c *clusterpb.RevokeTenantToken) (uint64, *cluste
 	next.Version = e.rev
 	e.setTenant(next)
 	e.next.tenantHashes, _, _ = e.next.tenantHashes.Delete(t.GetTokens()[i].GetHash())
-	e.setEvent("tenant token revoked", t.GetId(), c.GetId())
+	e.setEvent("tenant token revoked", t.GetId(), TokenText(t.GetTokens()[i]))
 	return e.rev, nil
 }
 

@@ -105,6 +105,6 @@ func TestATokenKeepsItsAccessThroughUndeleteAndRestore(t *testing.T) {
 	file, err := ReadState(bytes.NewReader(encoded(t, h.state)))
 	require.NoError(t, err)
 	h.do(&clusterpb.RevokeTenantToken{Tenant: "a", Id: "t"})
-	h.do(Compare(h.state, file, false, h.now).Command(ArchiveHeader{}))
+	h.do(Compare(h.state, file, RestoreOptions{NowMs: h.now}).Command(ArchiveHeader{}))
 	require.Equal(t, clusterpb.TokenAccess_ACCESS_READ, h.state.Tenant("a").GetTokens()[0].GetAccess())
 }

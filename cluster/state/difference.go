@@ -27,8 +27,11 @@ type Difference struct {
 	// Notes are messages for the operator about objects that the restore skips and data that it
 	// deletes.
 	Notes []string
+	// Warnings name each token that the restore revokes, omits or makes valid again.
+	Warnings []string
 
-	change clusterpb.RestoreState
+	options RestoreOptions
+	change  clusterpb.RestoreState
 	// keptRules names the live rule files that the snapshot lacks and the restore keeps.
 	keptRules []string
 }
@@ -36,15 +39,23 @@ type Difference struct {
 // Empty reports whether there is nothing to restore.
 func (d *Difference) Empty() bool { return len(d.Objects) == 0 }
 
+// RestoreOptions selects the objects that a restore changes.
+type RestoreOptions struct {
+	// Prune deletes the objects that exist only in the live state, except for operators' tokens.
+	Prune bool
+	// KeepTokens leaves the tokens of operators and of existing tenants as they are, even with Prune.
+	KeepTokens bool
+	// NowMs is the time, in Unix milliseconds, at which expired tokens are not restored.
+	NowMs int64
+}
+
 // Compare returns the changes that make the live state match the state from a snapshot file.
-// Objects that exist only in the live state are kept unless prune is set. now is in Unix
-// milliseconds.
-func Compare(live, file *State, prune bool, now int64) *Difference {
-	d := &Difference{}
+func Compare(live, file *State, o RestoreOptions) *Difference {
+	d := &Difference{options: o}
 	d.settings(live, file)
-	d.rings(live, file, prune)
-	d.tenants(live, file, prune)
-	d.tokens(live, file, now)
+	d.rings(live, file, o.Prune)
+	d.tenants(live, file, o.Prune)
+	d.operatorTokens(live, file)
 	d.retentions(live, file, func(c TenantConfig) int64 { return c.ConfiguredRetention }, "retention", "samples")
 	d.retentions(live, file, TenantConfig.EventualBucketRetention, "bucket retention", "blocks from the bucket")
 	return d
@@ -62,6 +73,10 @@ func (d *Difference) add(kind, change, name, detail string) {
 
 func (d *Difference) notef(format string, args ...any) {
 	d.Notes = append(d.Notes, fmt.Sprintf(format, args...))
+}
+
+func (d *Difference) warnf(format string, args ...any) {
+	d.Warnings = append(d.Warnings, fmt.Sprintf(format, args...))
 }
 
 func (d *Difference) settings(live, file *State) {
@@ -176,10 +191,10 @@ func (d *Difference) tenants(live, file *State, prune bool) {
 	back := 0
 	var held []string // deleted tenants whose samples are still there
 	file.WalkTenants("", func(t *clusterpb.Tenant) bool {
-		is := &clusterpb.RestoredTenant{Id: t.GetId(), State: t.GetState(), Spec: t.GetSpec(), Tokens: restoredTokens(live, file, t)}
+		is := &clusterpb.RestoredTenant{Id: t.GetId(), State: t.GetState(), Spec: t.GetSpec(), Tokens: d.tenantTokens(live, file, t.GetId())}
 		if undeletes(live, file, t.GetId()) {
-			detail := fmt.Sprintf("undeleted with its samples and %s", Plural(len(t.GetTokens()), "token"))
-			if changes := tenantChanges(live.TenantWithData(t.GetId()), t); changes != "" {
+			detail := fmt.Sprintf("undeleted with its samples and %s", Plural(len(is.GetTokens()), "token"))
+			if changes := tenantChanges(live.TenantWithData(t.GetId()), t, is.GetTokens()); changes != "" {
 				detail += "; " + changes
 			}
 			d.add("tenant", "+", t.GetId(), detail)
@@ -195,11 +210,11 @@ func (d *Difference) tenants(live, file *State, prune bool) {
 				held = append(held, t.GetId())
 			}
 			d.change.Tenants = append(d.change.Tenants, is)
-			d.add("tenant", "+", t.GetId(), fmt.Sprintf("%s, %d tokens", TenantStateText(t.GetState()), len(t.GetTokens())))
+			d.add("tenant", "+", t.GetId(), fmt.Sprintf("%s, %d tokens", TenantStateText(t.GetState()), len(is.GetTokens())))
 			is.Rules = d.rules(live, file, t.GetId(), prune)
 			return true
 		}
-		detail := tenantChanges(old, t)
+		detail := tenantChanges(old, t, is.GetTokens())
 		if detail != "" {
 			d.add("tenant", "~", t.GetId(), detail)
 		}
@@ -285,45 +300,10 @@ func ShortList(names []string) string {
 	return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
 }
 
-func tenantChanges(was, is *clusterpb.Tenant) string {
+// tenantChanges describes the restore of a tenant, which gets the given tokens.
+func tenantChanges(was, is *clusterpb.Tenant, tokens []*clusterpb.TenantToken) string {
 	w := describeChanges(tenantFieldsWithoutTokens(was), tenantFieldsWithoutTokens(is))
-	gone, back := 0, 0
-	for _, t := range was.GetTokens() {
-		if !slices.ContainsFunc(is.GetTokens(), sameToken(t)) {
-			gone++
-		}
-	}
-	for _, t := range is.GetTokens() {
-		if !slices.ContainsFunc(was.GetTokens(), sameToken(t)) {
-			back++
-		}
-	}
-	if gone > 0 {
-		w = append(w, fmt.Sprintf("%d tokens made since are revoked", gone))
-	}
-	if back > 0 {
-		w = append(w, fmt.Sprintf("%d tokens revoked since are valid again", back))
-	}
-	return w.String()
-}
-
-func sameToken(t *clusterpb.TenantToken) func(*clusterpb.TenantToken) bool {
-	return func(o *clusterpb.TenantToken) bool {
-		return o.GetId() == t.GetId() && string(o.GetHash()) == string(t.GetHash())
-	}
-}
-
-// tokens restores user tokens that were revoked after the snapshot. It never revokes a
-// token, so that a restore cannot lock anyone out. Short-lived node tokens are skipped.
-func (d *Difference) tokens(live, file *State, now int64) {
-	for _, t := range file.Tokens() {
-		over := t.GetExpiresMs() != 0 && t.GetExpiresMs() <= now
-		if t.GetRole() == clusterpb.TokenRole_ROLE_NODE || over || live.Token(t.GetId()) != nil || live.TokenByHash(t.GetHash()) != nil {
-			continue
-		}
-		d.change.Tokens = append(d.change.Tokens, t)
-		d.add("token", "+", t.GetId(), roleText(t.GetRole())+", it was revoked since and is valid again")
-	}
+	return append(w, tokenChanges(was.GetTokens(), tokens)...).String()
 }
 
 // changeTexts describes changes of an object, field by field.

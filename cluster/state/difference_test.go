@@ -69,14 +69,15 @@ func TestCompare(t *testing.T) {
 	want := changed + tenants + tokens +
 		"note: 1 live rings are not in the snapshot and stay: later; --prune deletes them\n" + back +
 		"note: 1 live tenants are not in the snapshot and stay: new; --prune deletes them, and their samples\n"
-	if got := differenceText(Compare(h.state, file, false, h.now+2*hour)); got != want {
+	want = strings.Replace(want, "1 tokens made since are revoked; ", "", 1)
+	if got := differenceText(Compare(h.state, file, RestoreOptions{NowMs: h.now + 2*hour})); got != want {
 		t.Errorf("got\n%swant\n%s", got, want)
 	}
 	want = changed + "- ring later: \n" + tenants + "- tenant new: its samples are deleted\n" + tokens + back
-	if got := differenceText(Compare(h.state, file, true, h.now+2*hour)); got != want {
+	if got := differenceText(Compare(h.state, file, RestoreOptions{Prune: true, NowMs: h.now + 2*hour})); got != want {
 		t.Errorf("pruned: got\n%swant\n%s", got, want)
 	}
-	if d := Compare(file, file, true, h.now); !d.Empty() {
+	if d := Compare(file, file, RestoreOptions{Prune: true, NowMs: h.now}); !d.Empty() {
 		t.Errorf("a state differs from itself:\n%s", differenceText(d))
 	}
 }
@@ -85,16 +86,16 @@ func TestRestoreAppliesTheDifference(t *testing.T) {
 	for _, prune := range []bool{false, true} {
 		file, h := archivedAndChanged(t)
 		before := h.state
-		h.do(Compare(h.state, file, prune, h.now).Command(ArchiveHeader{Cluster: "test"}))
-		if left := Compare(h.state, file, prune, h.now); !left.Empty() {
+		h.do(Compare(h.state, file, RestoreOptions{Prune: prune, NowMs: h.now}).Command(ArchiveHeader{Cluster: "test"}))
+		if left := Compare(h.state, file, RestoreOptions{Prune: prune, NowMs: h.now}); !left.Empty() {
 			t.Errorf("prune %v: still differs:\n%s", prune, differenceText(left))
 		}
 		gone, was := h.state.Tenant("gone"), file.Tenant("gone")
 		switch {
 		case gone.GetIncarnation() <= was.GetIncarnation():
 			t.Errorf("the deleted tenant is back as incarnation %d, it was %d", gone.GetIncarnation(), was.GetIncarnation())
-		case h.state.TenantByToken(hashOf("t2")) != gone || h.state.TenantByToken(hashOf("t3")) != nil || h.state.TenantByToken(hashOf("t1")).GetId() != "a":
-			t.Error("the tenants' tokens are not those of the file")
+		case h.state.TenantByToken(hashOf("t2")) != gone || (h.state.TenantByToken(hashOf("t3")) == nil) != prune || h.state.TenantByToken(hashOf("t1")).GetId() != "a":
+			t.Errorf("prune %v: the tenants have other tokens than the file's and, without prune, the newer one", prune)
 		case (h.state.Tenant("new") == nil) != prune || (h.state.Ring("later") == nil) != prune:
 			t.Errorf("prune %v: tenant new %v, ring later %v", prune, h.state.Tenant("new"), h.state.Ring("later"))
 		case h.state.Tenant("a").GetIncarnation() != file.Tenant("a").GetIncarnation():
@@ -121,7 +122,7 @@ func TestRestoreRefusesAStaleDifference(t *testing.T) {
 		"settings": command(&clusterpb.PutSettings{Settings: DefaultSettings()}),
 	} {
 		file, h := archivedAndChanged(t)
-		restore := Compare(h.state, file, false, h.now).Command(ArchiveHeader{})
+		restore := Compare(h.state, file, RestoreOptions{NowMs: h.now}).Command(ArchiveHeader{})
 		if name == "settings" {
 			change.GetPutSettings().GetSettings().MaxTenants = 8
 		}
@@ -146,7 +147,7 @@ func TestRestoreRefusesInvalidFields(t *testing.T) {
 		"max_tenants":        func(c *clusterpb.RestoreState) { c.Settings.MaxTenants = -1 },
 		"role":               func(c *clusterpb.RestoreState) { c.Tokens[0].Role = 9 },
 	} {
-		c := copyOf(Compare(h.state, file, false, h.now).Command(ArchiveHeader{}))
+		c := copyOf(Compare(h.state, file, RestoreOptions{NowMs: h.now}).Command(ArchiveHeader{}))
 		spoil(c)
 		h.refused(clusterpb.Refusal_INVALID, field, c)
 	}
@@ -165,7 +166,7 @@ func TestCompareWarnsAboutDeletedTenants(t *testing.T) {
 		h.do(&clusterpb.DeleteTenant{Id: id, Now: id == "b"})
 	}
 	const want = "note: deleted tenants whose samples are still kept: a, c; a restore discards the samples, so run `muster tenant undelete` first\n"
-	if got := differenceText(Compare(h.state, file, false, h.now)); !strings.Contains(got, want) {
+	if got := differenceText(Compare(h.state, file, RestoreOptions{NowMs: h.now})); !strings.Contains(got, want) {
 		t.Errorf("told\n%swant\n%s", got, want)
 	}
 }

@@ -121,6 +121,7 @@ func settingsEventFields(s *clusterpb.Settings) []eventField {
 		{field: "query_cache", value: textIfSet(s.QueryCache, strconv.FormatBool)},
 		{field: "history", value: HistoryOf(s)},
 		{field: "ignored_external_labels", list: s.GetIgnoredExternalLabels().GetNames()},
+		{field: "keep_split_label", value: strconv.FormatBool(s.GetKeepSplitLabel())},
 	})
 }
 

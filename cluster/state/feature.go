@@ -134,6 +134,10 @@ const (
 	CoveredTenants Feature = 8
 	// WithdrawnLosses lets an operator withdraw the report of a missing block.
 	WithdrawnLosses Feature = 9
+	// NamedTokens lets a tenant token have a name, and record the token that it replaces.
+	NamedTokens Feature = 9
+	// KeptSplitLabel enables the setting keep_split_label. An older node would write to other series.
+	KeptSplitLabel Feature = 9
 )
 
 // Supports reports whether the cluster version enables the feature.
@@ -195,6 +199,7 @@ func (r *requirements) settings(s *clusterpb.Settings) {
 	r.needs(DelayedDeletion, "deletion_delay", s.DeletionDelayMs != nil)
 	r.needs(IgnoredLabels, "ignored_external_labels", s.GetIgnoredExternalLabels() != nil)
 	r.needs(History, "history", s.GetHistory() != "")
+	r.needs(KeptSplitLabel, "keep_split_label", s.GetKeepSplitLabel())
 	r.needs(Relabelling, "split_tenant_label", s.GetSplitTenantLabel() != "")
 	r.spec("tenant_defaults.", s.GetTenantDefaults())
 }
@@ -237,6 +242,7 @@ func requirementsOf(cmd *clusterpb.Command) (r requirements) {
 	case *clusterpb.Command_CreateToken:
 		r.needs(SharedTokens, "uses", c.CreateToken.GetToken().GetUses() > 0)
 	case *clusterpb.Command_CreateTenantToken:
+		r.needs(NamedTokens, "name", isNamed(c.CreateTenantToken.GetToken()))
 		r.needs(CoveredTenants, "also", CoversOthers(c.CreateTenantToken.GetToken()))
 		r.needs(Rules, "access", TokenChangesRules(c.CreateTenantToken.GetToken()))
 		r.needs(RestrictedTokens, "access", isRestricted(c.CreateTenantToken.GetToken()))
@@ -255,6 +261,7 @@ func requirementsOf(cmd *clusterpb.Command) (r requirements) {
 		for _, t := range c.RestoreState.GetTenants() {
 			r.spec("", t.GetSpec())
 			r.needs(PrunedTenants, "pruned", t.GetPruned() || t.GetUndelete())
+			r.needs(NamedTokens, "tokens.name", slices.ContainsFunc(t.GetTokens(), isNamed))
 			r.needs(CoveredTenants, "tokens.also", slices.ContainsFunc(t.GetTokens(), CoversOthers))
 			r.needs(Rules, "restoring rules", t.GetRules() != nil)
 			r.needs(Rules, "tokens.access", slices.ContainsFunc(t.GetTokens(), TokenChangesRules))

@@ -49,16 +49,16 @@ func TestARestoreUndeletesPrunedTenantsFromVersion8(t *testing.T) {
 		with := h.state
 		h.do(&clusterpb.PutTenant{Id: "b", Spec: &clusterpb.TenantSpec{RetentionMs: ref(9 * Day)}})
 		h.do(putFiles("b", ruleFile("new", 1, 0)))
-		h.do(Compare(h.state, without, true, h.now).Command(ArchiveHeader{}))
+		h.do(Compare(h.state, without, RestoreOptions{Prune: true, NowMs: h.now}).Command(ArchiveHeader{}))
 
 		undeleted := version == 8
-		d := Compare(h.state, with, true, h.now)
+		d := Compare(h.state, with, RestoreOptions{Prune: true, NowMs: h.now})
 		require.Equal(t, undeleted, strings.Contains(differenceText(d), "1 tenants get a shorter retention"))
 		h.do(d.Command(ArchiveHeader{}))
 		require.Equal(t, undeleted, h.state.Tenant("b").GetIncarnation() == with.Tenant("b").GetIncarnation())
 		require.Equal(t, undeleted, h.state.Purge("b") == nil)
 		require.Equal(t, ringID(h.state.Ring("own")), h.state.Tenant("b").GetRoute().GetRing())
-		require.Empty(t, Compare(h.state, with, true, h.now).Objects)
+		require.Empty(t, Compare(h.state, with, RestoreOptions{Prune: true, NowMs: h.now}).Objects)
 		checkSound(t, h.state)
 	}
 }

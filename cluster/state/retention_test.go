@@ -122,8 +122,8 @@ func TestARestoreNamesTheTenantsWhoseRetentionItShortens(t *testing.T) {
 	h := newRetentionCluster(t)
 	file := h.state
 	h.do(retain("own", 0))
-	require.Contains(t, Compare(h.state, file, false, h.now).Notes[0], "1 tenants get a shorter retention, which deletes their older samples after deletion_delay: own;")
-	require.Empty(t, Compare(file, h.state, false, h.now).Notes)
+	require.Contains(t, Compare(h.state, file, RestoreOptions{NowMs: h.now}).Notes[0], "1 tenants get a shorter retention, which deletes their older samples after deletion_delay: own;")
+	require.Empty(t, Compare(file, h.state, RestoreOptions{NowMs: h.now}).Notes)
 }
 
 func TestEveryWayToShortenABucketRetentionWaitsForTheDeletionDelay(t *testing.T) {

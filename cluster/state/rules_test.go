@@ -143,7 +143,7 @@ func TestRuleFilesAreBounded(t *testing.T) {
 	h.do(&clusterpb.PutRules{Tenant: "a", Delete: []string{"01"}})
 	full("limits.rules is 1", putFiles("a", ruleFile("00", 2, 100)))
 	h.do(putFiles("c", empty))
-	h.refused(clusterpb.Refusal_LIMIT, "files", Compare(h.state, backup, false, h.now).Command(ArchiveHeader{}))
+	h.refused(clusterpb.Refusal_LIMIT, "files", Compare(h.state, backup, RestoreOptions{NowMs: h.now}).Command(ArchiveHeader{}))
 }
 
 func TestRuleFilesFollowTheirTenant(t *testing.T) {
@@ -178,14 +178,14 @@ func TestRestoreBringsRulesBack(t *testing.T) {
 	h.do(&clusterpb.PutRules{Tenant: "a", Files: []*clusterpb.RuleFile{ruleFile("changed", 3, 0), ruleFile("new", 1, 0)}, Delete: []string{"gone"}})
 	h.do(&clusterpb.DeleteTenant{Id: "ab"})
 
-	d := Compare(h.state, backup, false, h.now)
+	d := Compare(h.state, backup, RestoreOptions{NowMs: h.now})
 	require.Contains(t, differenceText(d), "~ rules a/changed: 3 -> 1 rule\n+ rules a/gone: 2 rules\n+ tenant ab: active, 0 tokens\n+ rules ab/x: 5 rules\n")
 	require.Contains(t, differenceText(d), "stay: a/new")
 	h.do(d.Command(ArchiveHeader{}))
 	require.Equal(t, []string{"changed", "gone", "new", "same"}, h.namespaces("a"))
 	require.Equal(t, []string{"x"}, h.namespaces("ab"))
-	require.True(t, Compare(h.state, backup, false, h.now).Empty())
-	h.do(Compare(h.state, backup, true, h.now).Command(ArchiveHeader{}))
+	require.True(t, Compare(h.state, backup, RestoreOptions{NowMs: h.now}).Empty())
+	h.do(Compare(h.state, backup, RestoreOptions{Prune: true, NowMs: h.now}).Command(ArchiveHeader{}))
 	require.Nil(t, h.state.RuleFile("a", "new"))
 }
 

@@ -44,7 +44,7 @@ func (s *memberSet) BucketIsEnough(n ring.Store) bool {
 // StoreLocation returns a human-readable description of where a store's data is.
 func (s *State) StoreLocation(n ring.Store) string {
 	if st := s.Store(n); isAwaited(st, st.GetNode()) && s.Holder(n) == nil {
-		return "awaited since a recovery"
+		return "missing since the cluster was restored or recovered"
 	}
 	return s.eventLocation(n)
 }

@@ -72,3 +72,37 @@ func TokenChangesRules(t *clusterpb.TenantToken) bool {
 func isRestricted(t *clusterpb.TenantToken) bool {
 	return t.GetAccess() != clusterpb.TokenAccess_ACCESS_READ_WRITE
 }
+
+// isNamed reports whether a token has a field of the feature NamedTokens.
+func isNamed(t *clusterpb.TenantToken) bool { return t.GetName() != "" || t.GetReplaces() != "" }
+
+// TokenExpired reports whether a tenant token has expired at a time in Unix milliseconds.
+func TokenExpired(t *clusterpb.TenantToken, nowMs int64) bool {
+	return t.GetExpiresMs() != 0 && t.GetExpiresMs() <= nowMs
+}
+
+// TokenText returns a tenant token's ID, followed by its name if it has one. Events contain this text.
+func TokenText(t *clusterpb.TenantToken) string {
+	if t.GetName() == "" {
+		return t.GetId()
+	}
+	return t.GetId() + " (" + t.GetName() + ")"
+}
+
+// TokenEndText describes why a tenant token is no longer valid.
+func TokenEndText(t *clusterpb.TenantToken, nowMs int64) string {
+	if TokenExpired(t, nowMs) {
+		return "expired at " + TimeText(t.GetExpiresMs())
+	}
+	return "was revoked"
+}
+
+// ReplacementOf returns the tenant's latest token that was rotated from a token, or nil.
+func ReplacementOf(t *clusterpb.Tenant, token *clusterpb.TenantToken) (latest *clusterpb.TenantToken) {
+	for _, other := range t.GetTokens() {
+		if other.GetReplaces() == token.GetId() && other.GetCreatedMs() >= latest.GetCreatedMs() {
+			latest = other
+		}
+	}
+	return latest
+}

@@ -73,7 +73,7 @@ func bindCovered(e *edit, owner string, token *clusterpb.TenantToken) (bound []*
 // checkWritesOnlyForItself refuses to delete or suspend a tenant if senders would then drop other tenants' samples.
 func checkWritesOnlyForItself(e *edit, t *clusterpb.Tenant) *clusterpb.Refusal {
 	for _, token := range t.GetTokens() {
-		valid := token.GetExpiresMs() == 0 || token.GetExpiresMs() > e.timeMs
+		valid := !TokenExpired(token, e.timeMs)
 		others := AlsoCovered(&e.next, token)
 		if valid && TokenAllows(token, true) && len(others) > 0 {
 			return Unsafe("id", "token %s of tenant %s also writes for %s, whose samples would be refused too: give its senders a token of another tenant, then run `muster tenant token revoke %s %s`",

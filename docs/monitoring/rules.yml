@@ -132,6 +132,18 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: writes of tenant '{{ $labels.tenant }}' are refused with {{ $labels.code }}, and senders may drop them: muster cluster status"
           runbook_url: http://{{ range query "topk(1, up{job=~'muster.*'})" }}{{ .Labels.instance }}{{ end }}/docs/runbooks.md#musterwritesrefused
+      - alert: MusterTokenExpires
+        expr: max by (job, tenant, token, name) (muster_tenant_token_expires_timestamp_seconds) - time() > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "token {{ $labels.token }}{{ with $labels.name }} ({{ . }}){{ end }} of {{ $labels.tenant }} is in use and expires in {{ $value | humanizeDuration }}: muster tenant token rotate {{ $labels.tenant }} {{ $labels.token }}"
+          runbook_url: http://{{ range query "topk(1, up{job=~'muster.*'})" }}{{ .Labels.instance }}{{ end }}/docs/runbooks.md#mustertokenexpires
+      - alert: MusterTokenRefused
+        expr: max by (job, tenant, token, name) (max_over_time(muster_tenant_token_refused[5m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "a client uses the expired or revoked token {{ $labels.token }}{{ with $labels.name }} ({{ . }}){{ end }} of {{ $labels.tenant }}, and senders drop such samples: muster cluster status"
+          runbook_url: http://{{ range query "topk(1, up{job=~'muster.*'})" }}{{ .Labels.instance }}{{ end }}/docs/runbooks.md#mustertokenrefused
       - alert: MusterTenantNearLimit
         expr: max by (job, tenant, limit) (muster_tenant_limit_used_ratio) > 0.8
         for: 15m

@@ -241,6 +241,31 @@ tests:
       - eval_time: 15m
         alertname: MusterTenantStopped
 
+  - name: a token is named before its expiry, and while it is refused
+    interval: 1m
+    input_series:
+      - {series: 'up{job="muster", instance="n1"}', values: 1x40}
+      - {series: 'muster_tenant_token_expires_timestamp_seconds{job="muster", instance="n1", tenant="a", token="t1", name="prometheus"}', values: 600x9 stale}
+      - {series: 'muster_tenant_token_expires_timestamp_seconds{job="muster", instance="n2", tenant="a", token="t1", name="prometheus"}', values: 600x9 stale}
+      - {series: 'muster_tenant_token_refused{job="muster", instance="n2", tenant="a", token="t2"}', values: _x10 1x5 stale}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: MusterTokenExpires
+        exp_alerts:
+          - exp_labels: {severity: warning, job: muster, tenant: a, token: t1, name: prometheus}
+            exp_annotations: {summary: "token t1 (prometheus) of a is in use and expires in 5m 0s: muster tenant token rotate a t1", runbook_url: "http://n1/docs/runbooks.md#mustertokenexpires"}
+      - eval_time: 10m
+        alertname: MusterTokenExpires
+      - eval_time: 5m
+        alertname: MusterTokenRefused
+      - eval_time: 10m
+        alertname: MusterTokenRefused
+        exp_alerts:
+          - exp_labels: {severity: warning, job: muster, tenant: a, token: t2}
+            exp_annotations: {summary: "a client uses the expired or revoked token t2 of a, and senders drop such samples: muster cluster status", runbook_url: "http://n1/docs/runbooks.md#mustertokenrefused"}
+      - eval_time: 25m
+        alertname: MusterTokenRefused
+
   - name: tolerated faults are warnings, and a cluster without a leader pages once
     interval: 1m
     input_series:

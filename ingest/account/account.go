@@ -114,8 +114,8 @@ func (a *Account) RefusedPart(who Source, samples, status int, text string) {
 }
 
 // Unauthenticated records a write that was refused during authentication, because of its
-// credentials or its tenant. The tenant argument is "" unless the tenant exists and the sender may
-// write to it.
+// credentials or its tenant. The tenant argument is "" unless the tenant exists and the sender has
+// one of its credentials.
 func (a *Account) Unauthenticated(tenant string, status int, why string) {
 	a.requests.WithLabelValues(strconv.Itoa(status), "post", "").Inc()
 	a.RefusedPart(Source{Tenant: tenant}, 0, status, Excerpt(why))

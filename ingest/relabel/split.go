@@ -17,10 +17,10 @@ type Split struct {
 	// Parts has one entry per tenant. The first entry is for the tenant that sent the request.
 	Parts []*Part
 
-	batch  *wire.Batch
-	label  string   // label that names a series' tenant; if "", all series belong to Parts[0]
-	partOf []uint32 // for each series, the index of its tenant in Parts
-	places []place  // position of each series' samples in its tenant's relabelled batch
+	batch   *wire.Batch
+	removed string   // label that Apply removes, or ""
+	partOf  []uint32 // for each series, the index of its tenant in Parts
+	places  []place  // position of each series' samples in its tenant's relabelled batch
 }
 
 // Part holds the series of a request that belong to one tenant.
@@ -48,9 +48,13 @@ type place struct {
 }
 
 // New splits the series of a batch by the tenant named in the given label. Series without that
-// label belong to the tenant that sent the request, given as the home argument.
-func New(b *wire.Batch, home, label string) (*Split, error) {
-	s := &Split{Parts: []*Part{{Tenant: home}}, batch: b, label: label, partOf: make([]uint32, len(b.Series))}
+// label belong to the tenant that sent the request, given as the home argument. Apply removes the
+// label unless keepLabel is true.
+func New(b *wire.Batch, home, label string, keepLabel bool) (*Split, error) {
+	s := &Split{Parts: []*Part{{Tenant: home}}, batch: b, partOf: make([]uint32, len(b.Series))}
+	if !keepLabel {
+		s.removed = label
+	}
 	known := map[string]uint32{home: 0}
 	for n, series := range b.Series {
 		var name []byte
@@ -105,8 +109,8 @@ func (s *Split) Apply(of func(part int) (wire.Limits, []*relabel.Config)) {
 			continue
 		}
 		build.Reset(s.batch.Labels(series, &scratch))
-		if s.label != "" {
-			build.Del(s.label)
+		if s.removed != "" {
+			build.Del(s.removed)
 		}
 		ls, _, err := applyRules(build, int(series.End-series.Start), wire.MaxLabelBytes, rules[k])
 		if err != nil {

@@ -18,7 +18,9 @@ const maxTrialBytes = 128 << 10
 type Trial struct {
 	Tenant string
 	Label  string // label that names a series' tenant; "" if requests are not split
-	Rules  []*relabel.Config
+	// KeepsLabel is true if series are stored with Label.
+	KeepsLabel bool
+	Rules      []*relabel.Config
 }
 
 // Run returns the labels with which a series would be stored, or empty labels if it would be
@@ -30,7 +32,9 @@ func (t *Trial) Run(ctx context.Context, series labels.Labels) (ls labels.Labels
 		if of := series.Get(t.Label); of != "" && of != t.Tenant {
 			return ls, 0, fmt.Errorf("the label %s assigns the series to tenant %q", t.Label, of)
 		}
-		build.Del(t.Label)
+		if !t.KeepsLabel {
+			build.Del(t.Label)
+		}
 	}
 	if err := ctx.Err(); err != nil {
 		return ls, 0, err

@@ -52,6 +52,8 @@ type View struct {
 	// SplitLabel is the label that names the tenant of a series; "" if all series of a request
 	// belong to one tenant.
 	SplitLabel string
+	// KeepsSplitLabel is true if series are stored with their SplitLabel.
+	KeepsSplitLabel bool
 	// Admit returns an error if a request sent by one tenant (from) may not write series to another
 	// or the same tenant (id). If Admit is nil, all writes are allowed. The error wraps
 	// ErrTenantRefused or ErrTenantName if a retry will not help. Admit may use a newer state than

@@ -3731,7 +3731,11 @@ type TenantToken struct {
 	// Any value but ACCESS_READ_WRITE requires cluster version 5.
 	Access TokenAccess `protobuf:"varint,42,opt,name=access,proto3,enum=muster.cluster.v1.TokenAccess" json:"access,omitempty"`
 	// The tenants that the token covers besides its owner, sorted by ID. Requires cluster version 8.
-	Also          []*CoveredTenant `protobuf:"bytes,43,rep,name=also,proto3" json:"also,omitempty"`
+	Also []*CoveredTenant `protobuf:"bytes,43,rep,name=also,proto3" json:"also,omitempty"`
+	// An optional description, which need not be unique. Requires cluster version 9.
+	Name string `protobuf:"bytes,44,opt,name=name,proto3" json:"name,omitempty"`
+	// The ID of the token that this token was rotated from. Requires cluster version 9.
+	Replaces      string `protobuf:"bytes,45,opt,name=replaces,proto3" json:"replaces,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3813,6 +3817,20 @@ func (x *TenantToken) GetAlso() []*CoveredTenant {
 		return x.Also
 	}
 	return nil
+}
+
+func (x *TenantToken) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *TenantToken) GetReplaces() string {
+	if x != nil {
+		return x.Replaces
+	}
+	return ""
 }
 
 // CoveredTenant binds a token to one incarnation of a tenant, so that the token does not cover a later
@@ -4173,9 +4191,11 @@ type Settings struct {
 	// Requires cluster version 7.
 	IgnoredExternalLabels *LabelNames `protobuf:"bytes,54,opt,name=ignored_external_labels,json=ignoredExternalLabels,proto3" json:"ignored_external_labels,omitempty"`
 	// Whether nodes cache the results of range queries. Absent means true. Requires cluster version 8.
-	QueryCache    *bool `protobuf:"varint,55,opt,name=query_cache,json=queryCache,proto3,oneof" json:"query_cache,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	QueryCache *bool `protobuf:"varint,55,opt,name=query_cache,json=queryCache,proto3,oneof" json:"query_cache,omitempty"`
+	// Whether series keep the label split_tenant_label. Requires cluster version 9.
+	KeepSplitLabel bool `protobuf:"varint,56,opt,name=keep_split_label,json=keepSplitLabel,proto3" json:"keep_split_label,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Settings) Reset() {
@@ -4372,6 +4392,13 @@ func (x *Settings) GetIgnoredExternalLabels() *LabelNames {
 func (x *Settings) GetQueryCache() bool {
 	if x != nil && x.QueryCache != nil {
 		return *x.QueryCache
+	}
+	return false
+}
+
+func (x *Settings) GetKeepSplitLabel() bool {
+	if x != nil {
+		return x.KeepSplitLabel
 	}
 	return false
 }
@@ -6689,7 +6716,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x06end_ms\x18\x05 \x01(\x03R\x05endMs\x12\x16\n" +
 	"\x06closed\x18\x14 \x01(\x04R\x06closed\x12\x1b\n" +
 	"\tclosed_ms\x18\x15 \x01(\x03R\bclosedMs\x12\x16\n" +
-	"\x06shards\x18\x16 \x01(\rR\x06shards\"\xfc\x01\n" +
+	"\x06shards\x18\x16 \x01(\rR\x06shards\"\xac\x02\n" +
 	"\vTenantToken\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x1d\n" +
@@ -6700,7 +6727,9 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\n" +
 	"created_by\x18) \x01(\tR\tcreatedBy\x126\n" +
 	"\x06access\x18* \x01(\x0e2\x1e.muster.cluster.v1.TokenAccessR\x06access\x124\n" +
-	"\x04also\x18+ \x03(\v2 .muster.cluster.v1.CoveredTenantR\x04also\"A\n" +
+	"\x04also\x18+ \x03(\v2 .muster.cluster.v1.CoveredTenantR\x04also\x12\x12\n" +
+	"\x04name\x18, \x01(\tR\x04name\x12\x1a\n" +
+	"\breplaces\x18- \x01(\tR\breplaces\"A\n" +
 	"\rCoveredTenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\x80\x02\n" +
@@ -6724,7 +6753,8 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\aproblem\x18\b \x01(\tR\aproblem\"?\n" +
 	"\vOtherBlocks\x12\x18\n" +
 	"\areplica\x18\x01 \x01(\tR\areplica\x12\x16\n" +
-	"\x06blocks\x18\x02 \x01(\x04R\x06blocks\"\xee\t\n" +
+	"\x06blocks\x18\x02 \x01(\x04R\x06blocks\"\x98\n" +
+	"\n" +
 	"\bSettings\x12%\n" +
 	"\x0edefault_tenant\x18\x01 \x01(\tR\rdefaultTenant\x12!\n" +
 	"\ftenant_label\x18\x02 \x01(\tR\vtenantLabel\x12#\n" +
@@ -6755,7 +6785,8 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\ahistory\x185 \x01(\tR\ahistory\x12U\n" +
 	"\x17ignored_external_labels\x186 \x01(\v2\x1d.muster.cluster.v1.LabelNamesR\x15ignoredExternalLabels\x12$\n" +
 	"\vquery_cache\x187 \x01(\bH\x04R\n" +
-	"queryCache\x88\x01\x01B\x14\n" +
+	"queryCache\x88\x01\x01\x12(\n" +
+	"\x10keep_split_label\x188 \x01(\bR\x0ekeepSplitLabelB\x14\n" +
 	"\x12_deletion_delay_msB\x13\n" +
 	"\x11_query_timeout_msB\x10\n" +
 	"\x0e_query_samplesB\x14\n" +

@@ -31,7 +31,7 @@ func bucketCommand(std stdio) *cli.Command {
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "tenant", Aliases: []string{"t"}, Usage: "tenant that receives the samples; with --split, those of series without the label"},
 			&cli.StringSliceFlag{Name: "match", Usage: "import only the series that match this selector, with their added labels; repeat the flag for each further selector"},
-			&cli.BoolFlag{Name: "split", Usage: "import each series into the tenant in its split_tenant_label, and remove that label, as writes do"},
+			&cli.BoolFlag{Name: "split", Usage: "import each series into the tenant in its split_tenant_label, and remove that label unless keep_split_label is set, as writes do"},
 			&cli.StringSliceFlag{Name: "label", KeepSpace: true, Usage: "add NAME=VALUE to series without that label, like external_labels; NAME= omits a block's external label"},
 			&cli.StringFlag{Name: "source-tenant", Usage: "import only the blocks whose external tenant label has this value"},
 			&cli.StringFlag{Name: "start", Usage: "time of the first sample to import: " + timeForms, DefaultText: "the oldest sample"},

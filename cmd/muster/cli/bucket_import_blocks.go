@@ -19,14 +19,16 @@ func endOfTomorrow(nowMs int64) int64 {
 	return time.UnixMilli(nowMs).Truncate(day).Add(2*day).UnixMilli() - 1
 }
 
-// applySettings reads split_tenant_label, and applies ignored_external_labels to the names that --label does not have.
+// applySettings reads the settings of the split, and applies ignored_external_labels to the names that --label does not have.
 func (im *importRun) applySettings(blocks []ship.ImportBlock, given map[string]string) error {
 	var settings struct {
 		Names      []string `json:"ignored_external_labels"`
 		SplitLabel string   `json:"split_tenant_label"`
+		KeepLabel  bool     `json:"keep_split_label"`
 	}
 	err := im.cl.do(im.c.Context, getRequest(settingsPath), &settings)
 	im.selection.Label = settings.SplitLabel
+	im.selection.Keep = settings.KeepLabel
 	names := without(settings.Names, sortedKeys(given))
 	for i := range blocks {
 		blocks[i].Ignore(names)

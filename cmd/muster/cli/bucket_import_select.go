@@ -167,7 +167,7 @@ func (im *importRun) warnOfKeptLabel() {
 	case len(others) > 0:
 		im.warn(fmt.Sprintf("tenant %s would get series of other tenants, such as %s, according to their label %s (split_tenant_label); import with --split, or only this tenant's series with --split --match %s",
 			im.Tenant, namedTenants(others), label, shell.Word(fmt.Sprintf("{%s=%q}", label, im.Tenant))))
-	case len(values) > 0:
+	case len(values) > 0 && !im.selection.Keep:
 		im.warn(fmt.Sprintf("series would keep the label %s (split_tenant_label), which writes remove, so history and new samples would be different series; import with --split", label))
 	}
 }

@@ -122,36 +122,6 @@ func allPages[T any](c *cli.Context, path, field string, query url.Values) ([]T,
 	}
 }
 
-func tenantToken(std stdio) *cli.Command {
-	return &cli.Command{
-		Name: "token", Usage: "create, list and revoke tenant tokens",
-		Subcommands: []*cli.Command{
-			{
-				Name: "create", Usage: "create a tenant token and show it once", ArgsUsage: "ID",
-				Flags: changeFlags(
-					ttlFlag("no limit"),
-					&cli.StringSliceFlag{Name: "access", Usage: "read, write, read-write, or rules to read and to change rules", DefaultText: "read-write"},
-					&cli.StringSliceFlag{Name: "also", Usage: "other tenants that the token covers; series without the split_tenant_label go to ID"},
-				),
-				Action: func(c *cli.Context) error { return createTenantToken(c, std) },
-			},
-			{
-				Name: "list", Usage: "list a tenant's tokens, without their secrets", ArgsUsage: "ID",
-				Action: func(c *cli.Context) error {
-					id := c.Args().First()
-					return listTokens(c, std, tenantPath(id)+"/tokens", "muster tenant token create "+id)
-				},
-			},
-			{
-				Name: "revoke", Usage: "revoke a tenant token", ArgsUsage: "ID TOKEN-ID", Flags: changeFlags(),
-				Action: func(c *cli.Context) error {
-					return revokeToken(c, std, tenantPath(c.Args().Get(0))+"/tokens", c.Args().Get(1))
-				},
-			},
-		},
-	}
-}
-
 func tenantRing(std stdio) *cli.Command {
 	return &cli.Command{
 		Name: "ring", Usage: "show a tenant's nodes, and its current and previous rings and shards", ArgsUsage: "ID",

@@ -38,14 +38,12 @@ func tokenCommand(std stdio) *cli.Command {
 					if c.IsSet("uses") {
 						body["uses"] = c.Uint("uses")
 					}
-					return createToken(c, std, tokensPath, body)
+					return sendAndPrint(c, std, tokenRequest(c, tokensPath, body), std.createdToken)
 				},
 			},
 			{
-				Name: "list", Usage: "list the tokens, without their secrets",
-				Action: func(c *cli.Context) error {
-					return listTokens(c, std, tokensPath, "muster token create")
-				},
+				Name: "list", Usage: "list the join and operator tokens; `muster tenant token list` lists a tenant's tokens",
+				Action: func(c *cli.Context) error { return sendAndPrint(c, std, getRequest(tokensPath), std.tokens) },
 			},
 			{
 				Name: "revoke", Usage: "revoke a token", ArgsUsage: "ID", Flags: changeFlags(),
@@ -62,62 +60,27 @@ func ttlFlag(byDefault string) cli.Flag {
 	return &cli.StringFlag{Name: "ttl", Aliases: []string{"expires"}, Usage: "token validity period, such as 1h or 30d", DefaultText: byDefault}
 }
 
-func createTenantToken(c *cli.Context, std stdio) error {
-	body := map[string]any{}
-	if c.IsSet("also") {
-		also := listOf(c, "also")
-		if len(also) == 0 {
-			return usageError(errors.New("--also is empty: name the other tenants, or omit it"))
-		}
-		body["also"] = also
-	}
-	kinds := listOf(c, "access")
-	access := strings.Join(kinds, ",")
-	if len(kinds) > 1 && !slices.ContainsFunc(kinds, func(k string) bool { return k != "read" && k != "write" && k != "read-write" }) {
-		access = "read-write"
-	}
-	if access == "read,rules" || access == "rules,read" {
-		access = "rules"
-	}
-	restricted := c.IsSet("access") && access != "read-write"
-	if restricted { // older releases refuse the field
-		body["access"] = access
-	}
-	if err := createToken(c, std, tenantPath(c.Args().First())+"/tokens", body); err != nil {
-		return err
-	}
-	if restricted {
-		warnOfHeaderAuth(c, std)
-	}
-	if (!restricted || access == "write") && !c.IsSet("also") {
-		noteSplitNeedsAlso(c, std)
-	}
-	return nil
-}
-
-type createdToken struct {
-	ID, Token, Access, Expires string
-	Also                       []string
-}
-
-// createToken creates a token and prints only the token to stdout, so that a script can store it.
-func createToken(c *cli.Context, std stdio, path string, body map[string]any) error {
+// tokenRequest returns the request that creates a token.
+func tokenRequest(c *cli.Context, path string, body map[string]any) request {
 	if ttl := c.String("ttl"); ttl != "" {
 		body["expires"] = ttl
 	}
-	r := withChangeFlags(c, request{method: http.MethodPost, path: path, body: body})
-	return sendAndPrint(c, std, r, func(t createdToken) {
-		if r.dryRun {
-			std.changed("created a token", admin.Outcome{DryRun: true})
-			return
-		}
-		std.notef("token %s%s, shown only once", t.ID, accessSuffix(t.Access)+alsoSuffix(t.Also))
-		if t.Expires != "" {
-			std.notef(", valid until %s", t.Expires)
-		}
-		std.notef(":\n")
-		std.printf("%s\n", t.Token)
-	})
+	return withChangeFlags(c, request{method: http.MethodPost, path: path, body: body})
+}
+
+// createdToken prints only the token to stdout, so that a script can store it. Join and operator tokens have a subset
+// of a tenant token's fields.
+func (s stdio) createdToken(t admin.NewTenantToken) {
+	if t.DryRun {
+		s.changed("created a token", t.Outcome)
+		return
+	}
+	s.notef("token %s%s, shown only once", t.ID, nameSuffix(t.Name)+accessSuffix(t.Access)+alsoSuffix(t.Also))
+	if t.Expires != "" {
+		s.notef(", valid until %s", t.Expires)
+	}
+	s.notef(":\n")
+	s.printf("%s\n", t.Token)
 }
 
 // accessSuffix returns the text that follows a restricted token's ID or role.
@@ -140,39 +103,52 @@ func alsoSuffix(tenants []string) string {
 }
 
 func revokeToken(c *cli.Context, std stdio, path, id string) error {
-	return sendChange(c, std, "revoked token "+id, request{method: http.MethodDelete, path: path + "/" + url.PathEscape(id)})
+	r := withChangeFlags(c, request{method: http.MethodDelete, path: path + "/" + url.PathEscape(id)})
+	return sendAndPrint(c, std, r, func(a admin.Revocation) {
+		std.changed("revoked token "+id, a.Outcome)
+		if a.Use != nil {
+			std.lastUse(c, id, *a.Use)
+		}
+	})
 }
 
-// listTokens prints the tokens at an admin API path. The `create` argument is the command to
-// suggest if there are no tokens.
-func listTokens(c *cli.Context, std stdio, path, create string) error {
-	return sendAndPrint(c, std, getRequest(path), func(a struct{ Tokens []admin.Token }) {
-		if len(a.Tokens) == 0 {
-			std.notef("no tokens; `%s` creates one\n", create)
-			return
-		}
-		rows := make([][]string, 0, len(a.Tokens))
-		for _, t := range a.Tokens {
-			state, role := "valid", t.Role
-			switch {
-			case t.Expired:
-				state = "expired"
-			case t.UsedBy != "":
-				state = "used by " + t.UsedBy
-			}
-			if t.Uses > 1 && !t.Expired {
-				state += fmt.Sprintf("; %d of %d uses left", *t.UsesLeft, t.Uses)
-			}
-			if t.Tenant != "" {
-				role = "tenant" + accessSuffix(t.Access) + alsoSuffix(t.Also)
-			}
-			rows = append(rows, []string{t.ID, role, state, t.Created, dash(t.By), cmp.Or(t.Expires, "never")})
-		}
-		slices.SortFunc(rows, func(a, b []string) int { // sort by role, creation time, expiry and ID
-			return cmp.Or(strings.Compare(a[1], b[1]), strings.Compare(a[3], b[3]), strings.Compare(a[5], b[5]), strings.Compare(a[0], b[0]))
-		})
-		std.table([]string{"ID", "ROLE", "STATE", "CREATED", "BY", "EXPIRES"}, rows)
+func (s stdio) tokens(a struct{ Tokens []admin.Token }) {
+	if len(a.Tokens) == 0 {
+		s.notef("no tokens; `muster token create` creates one\n")
+		return
+	}
+	rows := make([][]string, 0, len(a.Tokens))
+	for _, t := range a.Tokens {
+		rows = append(rows, tokenRow(t, t.Role))
+	}
+	s.tokenTable(rows)
+}
+
+func tokenRow(t admin.Token, role string) []string {
+	state := "valid"
+	switch {
+	case t.Expired:
+		state = "expired"
+	case t.UsedBy != "":
+		state = "used by " + t.UsedBy
+	case t.ExpiresSoon:
+		state = "expires soon"
+	}
+	if t.Uses > 1 && !t.Expired {
+		state += fmt.Sprintf("; %d of %d uses left", *t.UsesLeft, t.Uses)
+	}
+	if t.ReplacedBy != "" {
+		state += "; replaced by " + t.ReplacedBy
+	}
+	return []string{t.ID, role, state, t.Created, dash(t.By), cmp.Or(t.Expires, "never")}
+}
+
+// tokenTable prints the results of tokenRow, which may have further columns.
+func (s stdio) tokenTable(rows [][]string, further ...string) {
+	slices.SortFunc(rows, func(a, b []string) int { // sort by role, creation time, expiry and ID
+		return cmp.Or(strings.Compare(a[1], b[1]), strings.Compare(a[3], b[3]), strings.Compare(a[5], b[5]), strings.Compare(a[0], b[0]))
 	})
+	s.table(append([]string{"ID", "ROLE", "STATE", "CREATED", "BY", "EXPIRES"}, further...), rows)
 }
 
 func secretCommand(std stdio) *cli.Command {

@@ -82,6 +82,7 @@ func TestTheGuidesPrintWhatTheyShow(t *testing.T) {
 		}
 		require.Empty(t, b.query(0, "-t", "team-a", "up"))
 		b.followGuide(sectionOf(t, "docs/backup.md", "Back up a cluster"))
+		b.followGuide(sectionOf(t, "docs/backup.md", "Restore a backup"))
 		b.add(configure)
 		for _, heading := range []string{"Add a node", "Remove a node", "Stop a node temporarily"} {
 			b.followGuide(sectionOf(t, "docs/nodes.md", heading))

@@ -91,7 +91,7 @@ func TestLongTermStorageAsTheManualSetsItUp(t *testing.T) {
 	testkit.Eventually(t, "Prometheus reads the bucket", func() error {
 		return p.responds("", "http://"+p.ports["9090"]+"/api/v1/query", url.Values{"query": {"sum_over_time(old[30d])"}}, `"3"\]`)
 	})
-	p.save("team-a.token", readText(t, filepath.Join(p.dir, "grafana.token")))
+	p.save("export.token", p.newTenantToken("team-a", "--access", "read"))
 	p.send(sample{series, now.UnixMilli(), 7})
 	p.follow("docs/query.md", "Export with promtool")
 	require.Contains(t, p.shell("mkdir export/wal; promtool tsdb dump export"), fmt.Sprintf("%s 7 %d\n", series, now.UnixMilli()))

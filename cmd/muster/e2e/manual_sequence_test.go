@@ -36,15 +36,17 @@ type journey struct {
 	prom          *oldPrometheus
 	plain, secure string // the addresses of HAProxy
 	entry         string // the current remote_write entry
+	routes        *teamRoutes
 }
 
 func newJourney(t *testing.T) *journey {
 	needBalancers(t)
-	for _, program := range []string{"prometheus", "curl", "openssl"} {
+	for _, program := range []string{"prometheus", "prometheus-alertmanager", "curl", "openssl"} {
 		testkit.Program(t, program)
 	}
 	b := emptyBed(t, 3, func(c *server.Config) { c.Purge.CountInterval = 3 * time.Second })
 	j := &journey{machines: &machines{bed: b}, plain: freeAddress(t, b.net+".9")}
+	j.routes = startTeamRoutes(t, freeAddress(t, b.net+".11"))
 	m := &move{bed: b}
 	m.shop = testkit.NewServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		m.orders.Add(1) // no two scrapes have the same value
@@ -55,6 +57,9 @@ func newJourney(t *testing.T) *journey {
 		targets += fmt.Sprintf(", {targets: [%q], labels: {job: %s, team: %[2]s}}", m.shop, team)
 	}
 	j.prom = m.startScraping(targets, "", "")
+	self := `{job_name: self, scrape_interval: 1s, static_configs: [{targets: [%q]}],
+  metric_relabel_configs: [{source_labels: [__name__], regex: "prometheus_(remote_storage_(queue_highest|samples_failed)|config).*", action: keep}]}, `
+	j.prom.config = strings.Replace(j.prom.config, "scrape_configs: [", "scrape_configs: ["+fmt.Sprintf(self, j.prom.address), 1)
 	return j
 }
 
@@ -118,8 +123,13 @@ func (j *journey) senderMetrics() string {
 func (j *journey) switchTo(config string) {
 	if j.entry != "" {
 		j.prom.reload(config + j.entry)
+		query := matchIn(j.t, sectionOf(j.t, securePage, "Change a sender without a gap"), "(?s)```promql\n(.*?)```")
+		query = strings.Replace(query, "+ 10", "+ 2", 1) // the scrape timeout is 1s, and the time of the reload is rounded down
+		require.Eventually(j.t, func() bool {
+			safe, _ := j.prom.number(j.prom.address, query, time.Now())
+			return safe == 1
+		}, 2*testkit.Patience, 500*time.Millisecond)
 		j.awaitSent(2)
-		j.awaitSent(2) // the reload is asynchronous, so only now is its time known to have passed
 	}
 	j.prom.reload(config)
 	j.awaitSent(1)
@@ -146,6 +156,7 @@ func (j *journey) turnOnTLS(haproxy *balancer) {
 	for i, n := range j.nodes {
 		j.stop(i)
 		n.cfg.WebConfig = flags.WebConfig
+		j.routes.configure(j.t, &n.cfg)
 		j.start(i)
 		j.settle()
 	}
@@ -217,11 +228,12 @@ func TestTheManualInSequenceLosesNoSample(t *testing.T) {
 	j.startWithTLS("nginx", freeAddress(t, j.net+".100"), nginx)
 	j.callerOf("http://"+nginx, "").gets("/api/v1/receive", http.StatusServiceUnavailable, "use https://")
 	rules := strings.Replace(j.example(rulesPage, "Apply rules"), "    rules:", "    interval: 5s\n    rules:", 1)
-	require.NoError(t, os.WriteFile(j.file("targets.yml"), []byte(rules), 0o600))
 	for _, team := range teams {
-		j.run(strings.ReplaceAll(sectionOf(t, teamsPage, "Let a team read")+sectionOf(t, teamsPage, "Move a team's rules"), "team-a", team))
+		require.NoError(t, os.WriteFile(j.file("targets.yml"), []byte(rules+strings.ReplaceAll(teamRules, "team-a", team)), 0o600))
+		require.NotContains(t, j.run(strings.ReplaceAll(sectionOf(t, teamsPage, "Let a team read")+sectionOf(t, teamsPage, "Move a team's rules"), "team-a", team)), "warning")
 	}
-	j.awaitSent(1)
+	j.routes.requireDelivered(t)
+	j.rotateAndRestore()
 	span := fmt.Sprintf("/api/v1/query_range?start=%d&end=%d&step=1&query=", began.Unix()-10, time.Now().Unix())
 	j.awaitSent(1)
 	for _, team := range teams {

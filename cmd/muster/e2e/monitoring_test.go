@@ -38,6 +38,8 @@ var queriesWithoutData = map[string]string{
 	"Memory budget used (writes are refused from 75%)": "the same",
 
 	"MusterTenantStopped":                               "only stopped tenants are exported",
+	"MusterTokenExpires":                                "only tokens with a warning are exported",
+	"MusterTokenRefused":                                "the same",
 	"MusterWritesRefused":                               "these statuses are counted from the first one on",
 	"Rate-limited writes (top 10 tenants)":              "the same",
 	"Samples dropped by relabel rules (top 10 tenants)": "no tenant has rules",

@@ -79,3 +79,31 @@ func TestASplitImportContinuesTheSeriesOfWrites(t *testing.T) {
 		b.requireSamples(3000)
 	})
 }
+
+func TestAKeptSplitLabelContinuesTheSeriesOfWrites(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		b := newUndoBed(t, 1)
+		require.NotContains(t, b.messagesOf(0, "settings", "set", "split_tenant_label=i", "keep_split_label=true"), "anew")
+		dir := blockToImport(t, t.TempDir(), 2, 721*time.Hour, ship.Thanos{})
+		b.cli(0, "tenant", "create", "0000")
+		b.cli(0, "tenant", "create", "0001")
+		write := func() {
+			time.Sleep(time.Second)
+			b.write(0, "a", sample{labels.FromStrings("__name__", "old", "i", "0001"), time.Now().UnixMilli(), 1})
+		}
+		write()
+		require.NotContains(t, b.bring("--dry-run", "-t", "0000", "--match", `{i="0000"}`, dir), "would keep the label")
+		require.NotContains(t, b.bring("--split", dir), "warning")
+		require.Equal(t, map[string]float64{`{i="0001"}`: 1001}, b.query(0, "-t", "0001", "count_over_time(old[1y])"))
+		require.Contains(t, b.cli(0, "tenant", "relabel", "0001", `old{i="0001",z="1"}`), `old{i="0001", z="1"}`)
+
+		backup := b.dir + "/b.snapshot"
+		b.cli(0, "snapshot", "save", backup)
+		require.Contains(t, b.messagesOf(0, "settings", "set", "keep_split_label=false"), "lose the label i and begin anew")
+		write()
+		require.Equal(t, map[string]float64{`{i="0001"}`: 1001, "{}": 1}, b.query(0, "-t", "0001", "count_over_time(old[1y])"))
+		require.Contains(t, b.messagesOf(0, "snapshot", "restore", backup), "gain the label i and begin anew")
+		write()
+		require.Equal(t, map[string]float64{`{i="0001"}`: 1002, "{}": 1}, b.query(0, "-t", "0001", "count_over_time(old[1y])"))
+	})
+}

@@ -5,7 +5,9 @@ import (
 	"github.com/muster-metrics/muster/api/store"
 	"github.com/muster-metrics/muster/api/tenancy"
 	"github.com/muster-metrics/muster/api/tlsconfig"
+	"github.com/muster-metrics/muster/api/tokenuse"
 	"github.com/muster-metrics/muster/api/usage"
+	"github.com/muster-metrics/muster/cluster/consensus"
 	"github.com/muster-metrics/muster/cluster/fanout"
 	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/ship"
@@ -79,7 +81,9 @@ func (n *Node) newQueries() {
 		storeConfig.HasMarks = n.bucketHasMarks
 	}
 	n.store = store.New(storeConfig, n.TSDB, log, n.Reg)
+	n.newTokenUses()
 	n.tenancy = tenancy.New(n.Cluster.State, tenancy.Config{
+		TokenUses:         n.tokenUses,
 		TenantHeader:      n.cfg.TenantHeader,
 		OnRefusal:         n.ingest.Account.Unauthenticated,
 		ReadPoint:         n.Cluster.Barrier,
@@ -88,4 +92,18 @@ func (n *Node) newQueries() {
 		Now:               n.now,
 		Reg:               n.Reg,
 	})
+}
+
+// newTokenUses builds the component that records the last use of tenant tokens.
+func (n *Node) newTokenUses() {
+	n.tokenUses = tokenuse.New(tokenuse.Config{
+		State:  n.Cluster.State,
+		Now:    n.now,
+		File:   n.DataDir.Join("token-uses.json"),
+		Timing: n.cfg.Timing,
+		Log:    n.component("tokens"),
+	})
+	n.tokenUses.Connect(n.members)
+	n.Cluster.OnChange(func(c consensus.Change) { n.tokenUses.Observe(c.Old, c.New, c.Keys) })
+	n.Reg.MustRegister(n.tokenUses)
 }

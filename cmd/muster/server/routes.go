@@ -146,6 +146,7 @@ func (n *Node) operatorRoutes(senders *reports.Senders) http.Handler {
 		DoubledMetrics:   n.report.recorded.InFiles,
 		GuessesNames:     n.guessesNames,
 		SenderWarnings:   reports.NewWriters(n.members, &n.tenancy.Writers, n.prom.RecentLabelValues).Warnings,
+		TokenUses:        n.tokenUses,
 		StoppedTenants:   n.arrivals.Stopped,
 		MaxRequestBytes:  n.cfg.MaxRequestBytes,
 		ReadTimeout:      t.Wait,

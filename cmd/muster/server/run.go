@@ -124,6 +124,7 @@ func (n *Node) runComponents(ctx context.Context, g *errgroup.Group) {
 		n.report.recorded.Run,
 		n.report.eraser.Run,
 		n.arrivals.Run,
+		n.tokenUses.Run,
 		n.Ruler.Run,
 		n.notifier.Run,
 	}

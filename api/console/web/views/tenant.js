@@ -99,7 +99,8 @@ function Limits({ t, of, me }) {
 }
 
 /** A dialog that edits the limits and then previews the change. */
-function ChangeLimits({ tenant, onClose }) {
+function ChangeLimits({ tenant: current, onClose }) {
+  const [tenant] = useState(current) // the version must belong to the edited limits
   const [limits, setLimits] = useState(tenant.limits || {}), [ready, setReady] = useState(false), next = useRef(false)
   const path = '/tenants/' + encodeURIComponent(tenant.id), names = effectiveLimits(tenant).map(([name]) => name)
   if (ready) {
@@ -183,7 +184,7 @@ function Placement({ route }) {
 function Refusals({ path, tenant }) {
   const refusals = useLive(withQuery(path + '/refusals', { tenant }), 10000)
   return html`
-    <${Card} title="Recent refusals" flush name="refusals"><${Loaded} of=${refusals}>${({ refusals: all, missing, partial }) => html`<${Missing} nodes=${missing} partial=${partial} />${all.length === 0 ? html`<${None} title="Nothing was refused">Only the sender's log shows writes that failed with an invalid token, during an outage or before a restart.<//>` : html`
+    <${Card} title="Recent refusals" flush name="refusals"><${Loaded} of=${refusals}>${({ refusals: all, missing, partial }) => html`<${Missing} nodes=${missing} partial=${partial} />${all.length === 0 ? html`<${None} title="Nothing was refused">Only the sender's log shows writes that failed with an unknown token, during an outage or before a restart.<//>` : html`
       <ul class="refusals">${all.map((r) => html`
         <li><div class="row tight"><${Tag} kind="bad" icon="bad">${r.reason}<//><b class="num">${r.samples ? plural(r.samples, 'sample') : 'entire requests'}</b><span class="soft small">${ago(r.time)}${r.from && ' from ' + r.from}</span></div>
           ${r.detail && html`<p>${r.detail}</p>`}${r.series && html`<code class="small soft">${r.series}</code>`}</li>`)}</ul>`}`}<//><//>`
@@ -211,12 +212,35 @@ function TryRelabel({ path, of, id }) {
     </form><//>`
 }
 
+const accessTexts = { read: 'read-only', write: 'write-only', rules: 'reads and changes rules' }
+
+/** Shows a token that covers the tenant, and the command that replaces it if it expires. */
+function Token({ of: t, id }) {
+  const facts = [
+    accessTexts[t.access] ?? 'reads and writes',
+    t.tenant && t.tenant !== id && 'belongs to ' + t.tenant,
+    t.also && 'also for ' + (t.also.length > 3 ? plural(t.also.length, 'tenant') : t.also.join(', ')),
+    t.created && 'created ' + ago(t.created) + (t.created_by ? ' by ' + t.created_by : ''),
+    t.expired ? 'expired' : t.expires ? 'expires ' + t.expires.slice(0, 10) : 'never expires',
+    t.replaced_by && 'replaced by ' + t.replaced_by,
+    t.last_write && 'last write ' + ago(t.last_write),
+    t.last_read && 'last read ' + ago(t.last_read),
+    !t.last_used && 'no recorded use',
+  ]
+  return html`
+    <li><div class="stack">
+      <div class="row tight"><span class="mono">${t.id}</span>${t.name && html`<b>${t.name}</b>`}${t.expires_soon && html`<${Tag} kind="warn" icon="warn">expires soon<//>`}</div>
+      <span class="small soft">${facts.filter(Boolean).join(', ')}</span>
+      ${t.expires_soon && !t.replaced_by && html`<${Command} text=${`muster tenant token rotate ${shellWord(t.tenant)} ${shellWord(t.id)} > new.token`} />`}
+    </div></li>`
+}
+
 function Tokens({ path, id, me }) {
   const tokens = useLive(me.can('viewer') && path + '/tokens', 30000)
   return html`
-    <${Card} title="Tokens" about="credentials for its senders and readers"><${Loaded} of=${tokens}>${({ tokens: all }) => html`
-      <div class="stack">${all.length === 0 ? html`<p class="soft">This tenant has no tokens.</p>` : html`<ul class="latest">${all.map((t) => html`
-        <li><span class="mono">${t.id}</span><span class="small soft">${t.access === 'read' || t.access === 'write' ? t.access + '-only' : 'reads and writes'}, ${t.created && 'created ' + ago(t.created)}${t.created_by && ' by ' + t.created_by}, ${t.expired ? 'expired' : t.expires ? 'expires ' + t.expires.slice(0, 10) : 'never expires'}</span></li>`)}</ul>`}
+    <${Card} title="Tokens" about="credentials for its senders and readers" name="tokens"><${Loaded} of=${tokens}>${({ tokens: all, missing }) => html`
+      <div class="stack">${all.length === 0 ? html`<p class="soft">This tenant has no tokens.</p>` : html`<ul class="latest">${all.map((t) => html`<${Token} of=${t} id=${id} />`)}</ul>`}
+        ${missing && html`<p class="small soft">Recent uses on ${missing.join(', ')} are unknown.</p>`}
         <${Command} text=${`muster tenant token create ${shellWord(id)} > ${shellWord(id)}.token`} />
         <${Command} text=${`muster tenant token create ${shellWord(id)} --access read > ${shellWord(id + '-read.token')}`} /></div>`}<//><//>`
 }
