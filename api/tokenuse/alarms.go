@@ -95,10 +95,11 @@ func (*Tracker) Describe(out chan<- *prometheus.Desc) {
 func (t *Tracker) Collect(out chan<- prometheus.Metric) {
 	all := t.Alarms(t.cfg.State())
 	for _, a := range all[:min(len(all), maxExported)] {
-		desc, value := expiresDesc, float64(a.Token.GetExpiresMs())/1000
+		labels := []string{a.Tenant, a.Token.GetId(), a.Token.GetName()}
 		if a.Refused {
-			desc, value = refusedDesc, 1
+			out <- prometheus.MustNewConstMetric(refusedDesc, prometheus.GaugeValue, 1, labels...)
+		} else {
+			out <- prometheus.MustNewConstMetric(expiresDesc, prometheus.GaugeValue, float64(a.Token.GetExpiresMs())/1000, labels...)
 		}
-		out <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, a.Tenant, a.Token.GetId(), a.Token.GetName())
 	}
 }

@@ -16,6 +16,7 @@ func TestTheConsoleNamesTokensThatAreRefused(t *testing.T) {
 	n.cli(0, "tenant", "token", "rotate", "shared", "prometheus")
 	n.writesTeams(old, "", 204, "a")
 	b := browse(t, openConsole(t, n.nodes[0].cfg.DataDir))
+	b.sees("who", "admin")
 	b.goTo("tenants/a")
 	text := b.sees("tokens", "last write")
 	for _, want := range []string{"prometheus", "belongs to shared", "replaced by", "no recorded use"} {
