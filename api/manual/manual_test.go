@@ -67,9 +67,15 @@ func TestRequestsStayTextAndAreBounded(t *testing.T) {
 	}
 }
 
-func TestSearchFindsTheRotationOfTokens(t *testing.T) {
-	if got := theBook(t).search("rotate token")[0].Page.Title; got != "Rotate a token" {
-		t.Errorf("the first result is on the page %q", got)
+func TestSearchFindsTheGuideOfATask(t *testing.T) {
+	for query, title := range map[string]string{
+		"rotate token":      "Rotate a token",
+		"deduplication":     "A pair of Prometheus servers",
+		"high availability": "A pair of Prometheus servers",
+	} {
+		if got := theBook(t).search(query)[0].Page.Title; got != title {
+			t.Errorf("%q finds the page %q, want %q", query, got, title)
+		}
 	}
 }
 
@@ -82,7 +88,6 @@ func TestSearchRanksTheRemedyFirst(t *testing.T) {
 		"a-missing-alert":       {"missing alerts", "alert does not arrive"},
 		"a-full-disk":           {"full disk", "disk is full", "no space left on device"},
 		"a-dead-node":           {"dead node", "node crashed", "node down"},
-		"store-one-copy":        {"deduplication", "high availability"},
 		"behind-a-proxy":        {"SSO"},
 		"musternoleader":        {"MusterNoLeader"},
 	} {

@@ -44,8 +44,7 @@ func TestARestoreMergesTokens(t *testing.T) {
 }
 
 func TestARestoreKeepsTheRotationOfAPrunedTenant(t *testing.T) {
-	h := newCluster(t, 1, 1)
-	h.do(&clusterpb.PutTenant{Id: "a"})
+	h := newPruningCluster(t)
 	h.createToken("a", "old", 0)
 	file := h.state
 	h.createToken("a", "new", 0)
