@@ -82,6 +82,9 @@ const nameLabel = "__name__"
 
 // describe validates and counts a metric metadata entry. It encodes a valid entry as a frame,
 // unless the Limits.Describe callback filters it out.
+//
+// A split request repeats an entry for each tenant, so the size of such entries is no reason to refuse its samples.
+// Entries beyond the limit are left for the sender's next requests.
 func (w *walker) describe(m Metadata) error {
 	b := w.b
 	switch {
@@ -91,15 +94,21 @@ func (w *walker) describe(m Metadata) error {
 		len(m.Tenant) > maxTenant, int(m.Type) >= len(metricTypes), !utf8.Valid(m.Family), !utf8.Valid(m.Help), !utf8.Valid(m.Unit):
 		b.RefusedMetadata++
 		return nil
+	case len(m.Tenant) > 0 && w.splitBytes+w.tenantBytes >= w.lim.Bytes:
+		return nil
 	}
 	b.Metadata++
 	if w.lim.Describe != nil && !w.lim.Describe(m) {
 		return nil
 	}
 	d := &b.Descriptions
+	start := len(d.Frames)
 	d.add(m)
-	w.tenantBytes += len(m.Tenant)
-	if len(d.Frames)+w.tenantBytes > w.lim.Bytes {
+	if len(m.Tenant) > 0 {
+		w.splitBytes += len(d.Frames) - start
+		w.tenantBytes += len(m.Tenant)
+	}
+	if len(d.Frames)-w.splitBytes > w.lim.Bytes {
 		return &TooLarge{"bytes of metadata in a request", w.lim.Bytes}
 	}
 	return nil

@@ -165,3 +165,48 @@ func FuzzMetadata(f *testing.F) {
 		}
 	})
 }
+
+// A help text is sent once, but encoded once for each tenant of a split request.
+func TestMetadataOfManyTenantsDoesNotRefuseTheSamples(t *testing.T) {
+	const tenants = 1000
+	for _, untidy := range []bool{false, true} {
+		var all []prompb.TimeSeries
+		for i := range tenants {
+			ts := series(one(1, 1), "__name__", "m", "team", fmt.Sprint("team-", i))
+			if untidy {
+				slices.Reverse(ts.Labels)
+			}
+			all = append(all, ts)
+		}
+		req := requestV2(all...)
+		help := uint32(len(req.Symbols))
+		req.Symbols = append(req.Symbols, strings.Repeat("x", 2000))
+		for i := range req.Timeseries {
+			req.Timeseries[i].Metadata = writev2.Metadata{Type: writev2.Metadata_METRIC_TYPE_GAUGE, HelpRef: help}
+		}
+		raw := marshal(t, req)
+		known := map[string]bool{}
+		lim := anyTime
+		lim.Bytes = 4*len(raw) + 1<<20 // the ingester's limit
+		lim.SplitLabel = "team"
+		lim.Describe = func(m Metadata) bool {
+			isNew := !known[string(m.Tenant)]
+			known[string(m.Tenant)] = true
+			return isNew
+		}
+		described := 0
+		for range 2 { // the second request stores the remaining entries
+			var b Batch
+			if err := WalkV2(raw, lim, &b); err != nil || b.Samples != tenants {
+				t.Errorf("untidy %v: %d samples, %v", untidy, b.Samples, err)
+			}
+			if size := len(b.Descriptions.Frames); size > lim.Bytes+maxHelp {
+				t.Errorf("untidy %v: %d bytes of metadata exceed the limit of %d", untidy, size, lim.Bytes)
+			}
+			described += len(b.Descriptions.Series)
+		}
+		if described != tenants {
+			t.Errorf("untidy %v: %d of %d entries are encoded", untidy, described, tenants)
+		}
+	}
+}

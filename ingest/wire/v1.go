@@ -129,6 +129,7 @@ type walker struct {
 	tenant       []byte   // like name, for the value of Limits.SplitLabel
 	metaTenant   []byte   // like metaOf, for the value of Limits.SplitLabel
 	tenantBytes  int      // total length of Descriptions.Tenants
+	splitBytes   int      // total length of the Descriptions.Frames that have a tenant
 	// work counts the bytes of decoded labels towards the request's size limit, even for
 	// refused series, because a one-byte symbol reference can expand to a megabyte.
 	work    int
