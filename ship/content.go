@@ -97,6 +97,7 @@ func (t *tenantRewriter) describeOutput(ctx context.Context, m *Meta, dir string
 	var local [][]catalogue.Input
 	var blocks []catalogue.Block
 	allKnown := true
+	own := catalogue.Header{Instance: t.of.Instance, Copies: t.of.Copies}
 	for _, in := range inputs {
 		from := in.meta.Content
 		local = append(local, from.Inputs)
@@ -107,7 +108,11 @@ func (t *tenantRewriter) describeOutput(ctx context.Context, m *Meta, dir string
 		allKnown = allKnown && from.Fingerprint != 0
 		c.Fingerprint += from.Fingerprint
 		c.Filtered = max(c.Filtered, from.Filtered)
-		c.FilteredBy = max(c.FilteredBy, from.FilteredBy)
+		if own.IsCopy(from.FilteredBy) { // a copy may have begun before this instance
+			c.FilteredBy = from.FilteredBy
+		} else if !own.IsCopy(c.FilteredBy) {
+			c.FilteredBy = max(c.FilteredBy, from.FilteredBy)
+		}
 		c.Again = c.Again && from.Again
 		c.AlsoIn = c.AlsoIn.Intersect(from.AlsoIn)
 		m.Author = max(m.Author, in.Author)
@@ -118,7 +123,6 @@ func (t *tenantRewriter) describeOutput(ctx context.Context, m *Meta, dir string
 		found, err := in.filter.search(ctx, in.dir, true)
 		return err != nil || len(found.samples) > 0
 	}
-	own := catalogue.Header{Instance: t.of.Instance, Copies: t.of.Copies}
 	// An erasure does not make a copy's block trustworthy.
 	if shrunk && !own.IsCopy(m.Author) && slices.ContainsFunc(inputs, hasDeleted) {
 		m.Author = t.of.Instance

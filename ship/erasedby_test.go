@@ -28,6 +28,21 @@ func TestACopysFilteredUploadEndsALossOnlyForTheSameDeletion(t *testing.T) {
 	require.Zero(t, b.lostSamples(byCopy))
 }
 
+// The original is a copy for the instance that has taken over, although it began earlier.
+func TestAMergeDoesNotHideThatACopyHasFilteredAnInput(t *testing.T) {
+	const copied, own = 1, 2
+	filteredBy := func(instance int64) *download {
+		return &download{meta: Meta{Content: catalogue.Content{Fingerprint: 7, FilteredBy: instance, ErasedBy: []uint64{uint64(instance)}}}}
+	}
+	rewriter := tenantRewriter{of: Erasure{Instance: own, Copies: []int64{copied}}}
+	for _, inputs := range [][]*download{{filteredBy(copied), filteredBy(own)}, {filteredBy(own), filteredBy(copied)}} {
+		var m Meta
+		require.NoError(t, rewriter.describeOutput(t.Context(), &m, "", inputs))
+		audit := tenantAudit{listed: catalogue.New(catalogue.Header{Instance: own, Copies: []int64{copied}}, nil)}
+		require.True(t, audit.isReducedByCopy(&catalogue.Block{Author: m.Author, Content: m.Content}))
+	}
+}
+
 func TestUploadsAndAuditsHashADeletionAlike(t *testing.T) {
 	selectors := [][]Matcher{{{labels.MatchEqual, "a", "1"}, {labels.MatchNotRegexp, "b", "x.*"}}, {{labels.MatchEqual, "c", "2"}}}
 	all := Deletions{{ID: 1, Selectors: selectors, EndMs: hour, Final: 3}, {ID: 2, Selectors: selectors[1:], StartMs: 5, EndMs: hour, Final: 4}}

@@ -19,7 +19,8 @@ type Content struct {
 	AlsoIn Buckets `json:"also_in,omitzero"`
 	// Inputs lists all local blocks from which the samples come, or is empty.
 	Inputs []Input `json:"inputs,omitempty"`
-	// FilteredBy is the newest instance of the cluster whose uploads have applied final deletions of their time, or 0.
+	// FilteredBy is an instance of the cluster whose uploads have applied final deletions of their time, or 0.
+	// Of several instances, it is a copy if there is one, and otherwise the newest.
 	FilteredBy int64 `json:"filtered_by,omitzero"`
 	// ErasedBy has a hash of each deletion that a block with an Author or FilteredBy reflects, or is empty.
 	ErasedBy []uint64 `json:"erased_by,omitempty"`
