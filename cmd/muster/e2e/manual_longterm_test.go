@@ -67,6 +67,7 @@ func TestLongTermStorageAsTheManualSetsItUp(t *testing.T) {
 	_, msg, _ := p.try(0, "bucket", "import", "-t", "team-a", "--timeout=2s", p.dir+"/old")
 	require.Contains(t, msg, "cannot be queried yet")
 	p.startService("thanos-store", "--sync-block-duration=2s")
+	p.cli(0, "tenant", "create", "team-b", "--if-not-exists")
 	p.follow(movePage, "From Mimir or Cortex")
 	require.Contains(t, p.cli(2, "query", "-t", "team-a", "-o", "json", "sum_over_time(old[30d])"), `"3"`)
 	p.cli(1, "bucket", "import", "-t", "team-a", "--label", "site=ams", uploadBlock(t, objstore.NewInMemBucket(), nil, batch("recent", 1, now.UnixMilli())))
