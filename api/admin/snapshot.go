@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-metrics/muster/cluster"
 	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
 const (
@@ -81,8 +82,10 @@ func (a *lifecycleAPI) postSnapshot(w http.ResponseWriter, r *http.Request, dry 
 	if err != nil {
 		return nil, err
 	}
-	keptNotes := a.keptDataNotes(r.Context(), archive.State, state.RestoreOptions{Prune: prune, KeepTokens: keepTokens, NowMs: a.node.Time().UnixMilli()})
-	refusedSenders := a.senderWarnings(r.Context(), a.node.State(), archive.State)
+	options := state.RestoreOptions{Prune: prune, KeepTokens: keepTokens, NowMs: a.node.Time().UnixMilli()}
+	keptNotes := a.keptDataNotes(r.Context(), archive.State, options)
+	st := a.node.State()
+	refusedSenders := a.senderWarnings(r.Context(), st, afterRestore(st, archive, options))
 	c := callerOf(r)
 	ctx, cancel := context.WithTimeout(r.Context(), a.cfg.ChangeTimeout)
 	defer cancel()
@@ -106,6 +109,13 @@ func (a *lifecycleAPI) postSnapshot(w http.ResponseWriter, r *http.Request, dry 
 	}
 	w.Header().Set("Muster-Revision", strconv.FormatUint(out.Revision, 10))
 	return out, nil
+}
+
+// afterRestore predicts the state after a restore, which has the live tenants and tokens that the archive lacks.
+func afterRestore(st *state.State, archive *state.Archive, o state.RestoreOptions) *state.State {
+	restore := state.Compare(st, archive.State, o).Command(archive.Header)
+	next, _ := st.Apply(st.Revision()+1, &clusterpb.Command{TimeMs: o.NowMs, Change: &clusterpb.Command_RestoreState{RestoreState: restore}})
+	return next
 }
 
 // archiveTimeout is the read timeout for uploading a snapshot archive, which is much larger than

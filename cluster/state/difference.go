@@ -27,7 +27,7 @@ type Difference struct {
 	// Notes are messages for the operator about objects that the restore skips and data that it
 	// deletes.
 	Notes []string
-	// Warnings name each token that the restore revokes, omits or makes valid again.
+	// Warnings name each token that the restore revokes, omits or makes valid again, or that misses a restored tenant.
 	Warnings []string
 
 	options RestoreOptions
@@ -55,6 +55,7 @@ func Compare(live, file *State, o RestoreOptions) *Difference {
 	d.settings(live, file)
 	d.rings(live, file, o.Prune)
 	d.tenants(live, file, o.Prune)
+	d.uncoveredTenants(live, file)
 	d.operatorTokens(live, file)
 	d.retentions(live, file, func(c TenantConfig) int64 { return c.ConfiguredRetention }, "retention", "samples")
 	d.retentions(live, file, TenantConfig.EventualBucketRetention, "bucket retention", "blocks from the bucket")

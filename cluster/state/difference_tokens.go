@@ -60,6 +60,26 @@ func (d *Difference) tenantTokens(live, file *State, id string) []*clusterpb.Ten
 	return after
 }
 
+// uncoveredTenants warns of the remaining tokens that covered a deleted tenant, which the restore creates anew.
+func (d *Difference) uncoveredTenants(live, file *State) {
+	live.WalkTenants("", func(owner *clusterpb.Tenant) bool {
+		for _, t := range owner.GetTokens() {
+			var ids []string
+			for _, c := range t.GetAlso() {
+				if recreates(live, file, c.GetId()) {
+					ids = append(ids, c.GetId())
+				}
+			}
+			isRevoked := d.options.Prune && !d.options.KeepTokens && file.TenantByToken(t.GetHash()) == nil
+			if len(ids) > 0 && !isRevoked && !TokenExpired(t, d.options.NowMs) {
+				d.warnf("token %s of tenant %s does not cover the new incarnation of %s; give its clients a token from `muster tenant token create %[2]s --also TENANTS`",
+					TokenText(t), owner.GetId(), ShortList(ids))
+			}
+		}
+		return true
+	})
+}
+
 // missingTokens returns the tokens of a list that another list lacks.
 func missingTokens(list, other []*clusterpb.TenantToken) []*clusterpb.TenantToken {
 	return slices.DeleteFunc(slices.Clone(list), func(t *clusterpb.TenantToken) bool { return slices.ContainsFunc(other, sameToken(t)) })

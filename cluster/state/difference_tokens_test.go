@@ -75,3 +75,23 @@ func TestARestoreOmitsExpiredTokensAndTokensWithoutRoom(t *testing.T) {
 	require.Contains(t, d.Warnings[1], "token second of tenant a is not restored")
 	require.Len(t, h.state.Tenant("a").GetTokens(), maxTenantTokens)
 }
+
+func TestARestoreWarnsIfAKeptTokenDoesNotCoverARecreatedTenant(t *testing.T) {
+	h := newCluster(t, 1, 1)
+	h.do(&clusterpb.PutTenant{Id: "home"})
+	h.do(&clusterpb.PutTenant{Id: "team"})
+	create := func(id string) {
+		also := []*clusterpb.CoveredTenant{{Id: "team"}}
+		h.do(&clusterpb.CreateTenantToken{Tenant: "home", Token: &clusterpb.TenantToken{Id: id, Hash: hashOf(id), Also: also}})
+	}
+	create("old")
+	file := h.state
+	create("rotated")
+	h.do(&clusterpb.RevokeTenantToken{Tenant: "home", Id: "old"})
+	h.do(&clusterpb.DeleteTenant{Id: "team"})
+	d := Compare(h.state, file, RestoreOptions{KeepTokens: true, NowMs: h.now})
+	h.do(d.Command(ArchiveHeader{}))
+	require.NotNil(t, h.state.Tenant("team"))
+	require.Empty(t, AlsoCovered(h.state, TenantToken(h.state.Tenant("home"), "rotated")))
+	require.Contains(t, strings.Join(append(d.Warnings, d.Notes...), "\n"), "token rotated", "its sender drops the samples of the restored tenant")
+}

@@ -153,6 +153,18 @@ func TestARotationKeepsATokensPropertiesAndSurvivesARestore(t *testing.T) {
 	})
 }
 
+func TestARestorePredictsRefusalsWithTheTokensThatItKeeps(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		b := teamsBed(t, 1)
+		backup := filepath.Join(b.dir, "b.snapshot")
+		b.cli(0, "snapshot", "save", backup)
+		b.cli(0, "settings", "set", "split_tenant_label=")
+		b.writesTeams(b.newTenantToken("shared", "--also", "a"), "", 204, "a")
+		require.Empty(t, b.messagesOf(0, "snapshot", "restore", backup, "--dry-run"))
+		require.Contains(t, b.messagesOf(0, "snapshot", "restore", backup, "--dry-run", "--prune"), "drop any series")
+	})
+}
+
 func TestMistakenTokenCommandsRevealNoSecret(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := teamsBed(t, 1)
