@@ -118,3 +118,35 @@ func TestANodeStartsOnAFullDiskAndDropsUploadedBlocks(t *testing.T) {
 	_, msg, _ := b.try(0, "query", "-t", "a", "m[2h]")
 	require.Contains(t, msg, "a node has dropped their blocks for disk space")
 }
+
+// A disk that is smaller than the retention needs stays just below the free space at which the node drops blocks.
+func TestANodeWithoutSpareSpaceCompactsTheBucket(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		b := &historyBed{bucket: t.TempDir()}
+		b.bed = emptyBed(t, 1, b.configure)
+		disk := b.nodes[0].cfg.DataDir
+		require.NoError(t, os.MkdirAll(disk, 0o700))
+		if err := syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=2g,mode=0700"); err != nil {
+			testkit.Missing(t, "the right to mount a tmpfs: "+err.Error())
+		}
+		t.Cleanup(func() {
+			b.stop(0)
+			_ = syscall.Unmount(disk, syscall.MNT_DETACH)
+		})
+		b.form(1, fewSlots)
+		b.cli(0, "tenant", "create", "a")
+		b.cli(0, "settings", "set", "history=read", "deletion_delay=0") // imports are not merged while they can be undone
+		b.importOld(twoMonths + time.Hour)
+		b.importOld(twoMonths + 2*time.Hour)
+		free, err := consensus.FreeBytes(disk)
+		require.NoError(t, err)
+		size := fmt.Sprintf("size=%d", (2<<30)-free+(507<<20))
+		require.NoError(t, syscall.Mount("tmpfs", disk, "tmpfs", syscall.MS_REMOUNT, size))
+		time.Sleep(time.Minute)
+		require.Negative(t, b.nodes[0].node.TSDB.Space().Spare())
+
+		b.cli(0, "settings", "set", "history=manage")
+		b.await("the blocks are merged", func() bool { return b.marks() == 2 })
+		require.Equal(t, "4000 complete", b.result(0))
+	})
+}
