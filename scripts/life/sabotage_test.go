@@ -55,7 +55,7 @@ func TestSabotageIsCaught(t *testing.T) {
 			"copy", "FAILED: the copy has marked",
 		},
 		"a vanished block is forgotten": {
-			"ship/losses.go", "if a.counts(&b) {", "if false {",
+			"ship/losses.go", "if a.counts(&b) && ", "if false && ",
 			"vanish", "FAILED: a (complete result|cached graph) from n. differs from the ledger",
 		},
 		"the status ignores broken links": {

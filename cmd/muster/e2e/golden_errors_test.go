@@ -219,6 +219,7 @@ func TestRefusals(t *testing.T) {
 		b.cli(0, "ring", "create", "hard", "--tenants", "team-a", "--replication-factor", "1", "--slots", "8")
 		b.cli(0, "snapshot", "save", filepath.Join(b.dir, "a.snapshot"))
 		b.settle()
+		b.newTenantToken("team-a", "--name", "TOKEN") // for the lines that rotate it
 		for _, name := range []string{"not found", "exists", "stale", "refused"} {
 			b.errorsOf(t, name, 0, noMore)
 		}

@@ -88,6 +88,7 @@ var mistakes = []mistake{
 	{verb: "tenant apply", good: "-f DIR/tenants.yaml", role: "operator", refused: "-f DIR/value.yaml", usage: " |-f DIR/nosuch|-f DIR/empty.yaml --prune|-f DIR/field.yaml|-f DIR/twice.yaml"},
 	{verb: "tenant token create", good: "team-a", role: "operator", notFound: "nosuch", refused: "team-a --ttl soon"},
 	{verb: "tenant token list", good: "team-a", role: "viewer", notFound: "nosuch"},
+	{verb: "tenant token rotate", good: "team-a TOKEN", role: "operator", notFound: "nosuch x|team-a nosuch", usage: "team-a", refused: "team-a TOKEN --ttl soon"},
 	{verb: "tenant token revoke", good: "team-a TOKEN", role: "operator", notFound: "nosuch x|team-a nosuch", usage: "team-a"},
 	{verb: "series delete", good: "-t team-a m", role: "operator", notFound: "-t nosuch m", refused: `-t team-a m{|-t team-a {job=~".*"}|-t team-a m --start now --end now-1h`, usage: "m|-t team-a m --start ''|-t team-a m --end ''|-t team-a m --start 20261220|-t team-a m --start now --start now-1h|-t team-a m --now false"},
 	{verb: "series undelete", good: "-t team-a 1", role: "operator", notFound: "-t team-a 1", refused: "-t team-a m", usage: "1"},

@@ -70,6 +70,7 @@ func TestTokensHaveALastUseOnEveryNode(t *testing.T) {
 				time.Sleep(30 * time.Second) // outlasts the backoff of the nodes' connections
 				require.Equal(t, want, b.listedToken(0, "a", token).LastUse)
 				b.stop(nodes - 1)
+				time.Sleep(30 * time.Second) // outlasts an election, in which the other nodes are silent too
 				require.Contains(t, b.messagesOf(0, "tenant", "token", "list", "a"), fmt.Sprintf("recent uses on n%d are unknown", nodes))
 			})
 		})
