@@ -71,7 +71,7 @@ func TestTheTenantsConsoleKeepsSecrets(t *testing.T) {
 	}
 
 	b.do(chromedp.Click(chromedp.CSS("nav a")))
-	assert.Contains(t, b.sees("refusals", "Nothing was refused"), "an invalid token", "an empty list does not prove that all samples were stored")
+	assert.Contains(t, b.sees("refusals", "Nothing was refused"), "an unknown token", "an empty list does not prove that all samples were stored")
 
 	b.click("switch-tenant")
 	b.write("tenant", n.newTenantToken("a")+"\r")
