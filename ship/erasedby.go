@@ -42,7 +42,7 @@ func deletionsIn(set deleted.Set) (all Deletions) {
 	return all
 }
 
-// erasedBy returns the Content.ErasedBy of a block that has the inputs' samples without those of the final deletions.
+// erasedBy returns the Content.ErasedBy of a block that is made from the inputs by applying the final deletions.
 func (all Deletions) erasedBy(inputs ...catalogue.Block) (hashes []uint64) {
 	for _, in := range inputs {
 		if (in.Author != 0 || in.FilteredBy != 0) && len(in.ErasedBy) == 0 {
@@ -83,7 +83,7 @@ func (a *tenantAudit) hasDeletionsOf(b *catalogue.Block) bool {
 	return len(b.ErasedBy) > 0 && !slices.ContainsFunc(b.ErasedBy, isUnknown)
 }
 
-// collectEmptied adds the blocks that an erasure has marked without a replacement to those of the earlier catalogues.
+// collectEmptied joins the earlier catalogues' emptied blocks with the blocks that an erasure has marked without a replacement.
 func (a *tenantAudit) collectEmptied() {
 	var all []catalogue.Block
 	for _, c := range []*catalogue.Catalogue{a.Other, a.Former} {

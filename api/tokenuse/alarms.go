@@ -19,7 +19,7 @@ const (
 	// A token is in use for inUseFor after a request, or for replacedInUseFor once its replacement has been used since.
 	inUseFor         = 24 * time.Hour
 	replacedInUseFor = 5 * time.Minute
-	// refusedFor is how long a refusal is reported.
+	// refusedFor is the duration of the alarm after a refusal.
 	refusedFor = 2 * time.Minute
 	// maxExported limits the series of the metrics.
 	maxExported = 100

@@ -26,7 +26,7 @@ const (
 	maxUnsaved = 10 * time.Minute
 )
 
-// A request selects a member's records: those of Tokens if it has any, and otherwise those with a request since a time.
+// A request selects a member's records by token or, if Tokens is empty, by the time of their last request.
 type request struct {
 	Tokens []key      `json:"tokens,omitempty"`
 	Since  model.Time `json:"since,omitzero"`

@@ -1,7 +1,7 @@
 // Package tokenuse records when each tenant token was last used, and remembers tokens that have left the control state.
 //
 // The records are not in Raft. Each node notes its own requests, saves its records in a file, and regularly fetches
-// those of a few members. Merging keeps the later time, so a lost record can only make a last use seem older.
+// a few members' records. Merging keeps the later time, so a lost record can only make a last use seem older.
 package tokenuse
 
 import (
@@ -24,7 +24,7 @@ import (
 )
 
 const (
-	// removedFor is how long a token is remembered after its removal, or after its last refusal.
+	// removedFor is the retention of a token's record after its removal, or after its last refusal.
 	removedFor = 7 * 24 * time.Hour
 	// maxRemoved limits the remembered tokens that are not in the control state.
 	maxRemoved = 10_000
