@@ -7,41 +7,51 @@ import (
 	"time"
 )
 
-// gcTuner makes garbage collection less frequent while the heap is small.
+// gcTuner decides when garbage is collected.
 //
-// By default Go starts a collection when the heap has doubled since the previous collection. A node
-// with a small live heap, as in a new cluster, would collect every few seconds to free a few
-// megabytes. Each collection uses a quarter of the CPUs and delays writes, by up to half a second
-// on a third of a CPU. The tuner therefore raises GOGC so that maxGarbage bytes of garbage are
-// always allowed.
+// By default Go starts a collection when the heap has doubled since the previous collection. That is too late for a
+// node at an ordinary load: it allocates slowly, so half of its memory is garbage that would be cheap to collect. The
+// tuner starts a collection when enough garbage has stayed for long enough; see garbageMeter.
+//
+// It is too early for a busy node with a small heap, which would collect every second to free a few megabytes. Each
+// collection uses a quarter of the CPUs and delays writes, by up to half a second on a third of a CPU. The tuner
+// therefore raises GOGC so that Go allows maxGarbage bytes of garbage.
 type gcTuner struct {
 	maxGarbage int64
-	percent    int // current GOGC value
 }
 
 const (
-	// The garbage that may accumulate between two collections is the memory budget divided by
-	// garbageDivisor, but at most maxGarbageBytes. Larger heaps are collected rarely enough with
-	// the default GOGC.
+	// maxGarbage is the memory budget divided by garbageDivisor, but at most maxGarbageBytes.
 	garbageDivisor   = 16
 	maxGarbageBytes  = 128 << 20
-	gcTunerInterval  = 250 * time.Millisecond
+	minLiveBytes     = 1 << 20 // the live heap is 0 before the first collection
+	gcTunerInterval  = time.Second
 	defaultGCPercent = 100 // Go's default GOGC
+	// collectionPrice is the sum at which a garbageMeter is due. Raising it trades memory for CPU time.
+	collectionPrice = 0.6
+	// minCollectionPause protects a busy node with a small heap.
+	minCollectionPause = 5 * time.Second
 )
 
 func newGCTuner(budget int64) *gcTuner {
-	return &gcTuner{maxGarbage: min(budget/garbageDivisor, maxGarbageBytes), percent: defaultGCPercent}
+	return &gcTuner{maxGarbage: min(budget/garbageDivisor, maxGarbageBytes)}
 }
 
-// run adjusts GOGC to the size of the live heap until ctx is canceled.
+// run adjusts GOGC and starts collections until ctx is canceled.
 func (g *gcTuner) run(ctx context.Context) {
 	defer debug.SetGCPercent(debug.SetGCPercent(defaultGCPercent))
 	tick := time.NewTicker(gcTunerInterval)
 	defer tick.Stop()
-	for {
-		if p := g.percentFor(liveHeap()); p != g.percent {
+	var meter garbageMeter
+	for percent := defaultGCPercent; ; {
+		h := readHeap()
+		if meter.isDue(h) {
+			debug.FreeOSMemory() // unlike runtime.GC, it returns the free pages to the kernel at once
+			h = readHeap()
+		}
+		if p := g.percentFor(h.live); p != percent {
 			debug.SetGCPercent(p)
-			g.percent = p
+			percent = p
 		}
 		select {
 		case <-tick.C:
@@ -53,12 +63,42 @@ func (g *gcTuner) run(ctx context.Context) {
 
 // percentFor returns the GOGC value for a live heap of the given size in bytes.
 func (g *gcTuner) percentFor(live int64) int {
-	return int(max(g.maxGarbage*100/max(live, 1<<20), defaultGCPercent))
+	return int(max(g.maxGarbage*100/max(live, minLiveBytes), defaultGCPercent))
 }
 
-// liveHeap returns the number of heap bytes that the last garbage collection found in use.
-func liveHeap() int64 {
-	s := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+// heap describes the Go heap. Sizes are in bytes.
+type heap struct {
+	live        int64 // found in use by the last collection
+	objects     int64 // including garbage
+	collections uint64
+}
+
+func readHeap() heap {
+	s := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/objects:bytes"}, {Name: "/gc/cycles/total:gc-cycles"}}
 	metrics.Read(s)
-	return int64(s[0].Value.Uint64())
+	return heap{int64(s[0].Value.Uint64()), int64(s[1].Value.Uint64()), s[2].Value.Uint64()}
+}
+
+// garbageMeter sums, for each second since the last collection, the square of the garbage's share of the live heap.
+// The share matters because a collection's CPU time is proportional to the live heap. The square lets a peak, which
+// decides the size of a machine, weigh more than a long time with little garbage.
+//
+// A node that allocates 0.5 % of its heap per second collects every 40 s, at 20 % of garbage. A head compaction
+// allocates 8 % per second, and reaches 50 %. From 20 % per second, Go's own collections come first.
+type garbageMeter struct {
+	collections uint64
+	elapsed     time.Duration
+	sum         float64
+}
+
+// isDue adds one gcTunerInterval, and reports whether a collection is due.
+func (m *garbageMeter) isDue(h heap) bool {
+	if h.collections != m.collections { // the objects may still include the garbage that this collection has found
+		*m = garbageMeter{collections: h.collections, elapsed: gcTunerInterval}
+		return false
+	}
+	share := float64(max(h.objects-h.live, 0)) / float64(max(h.live, minLiveBytes))
+	m.sum += share * share * gcTunerInterval.Seconds()
+	m.elapsed += gcTunerInterval
+	return m.sum >= collectionPrice && m.elapsed >= minCollectionPause
 }

@@ -5,6 +5,10 @@ import (
 	"runtime"
 	"runtime/metrics"
 	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
 )
 
 func TestAllowedGarbageDependsOnBudgetAndLiveHeap(t *testing.T) {
@@ -46,4 +50,44 @@ func TestTheGCWaitsForMoreGarbage(t *testing.T) {
 	if after := goal(); after > 2*before+maxGarbageBytes/4 {
 		t.Errorf("the collector waits for %d MiB still, %d before", after>>20, before>>20)
 	}
+}
+
+func TestGarbageIsCollectedSoonerTheFasterItGrows(t *testing.T) {
+	const live = 1000 << 20
+	for perSecond, want := range map[int64]time.Duration{
+		0:          time.Hour, // never
+		live / 200: 42 * time.Second,
+		live / 12:  6 * time.Second,
+		100 * live: minCollectionPause,
+	} {
+		var m garbageMeter
+		h := heap{live: live, objects: live + perSecond, collections: 1}
+		elapsed := gcTunerInterval
+		for ; elapsed < time.Hour && !m.isDue(h); elapsed += gcTunerInterval {
+			h.objects += perSecond
+		}
+		require.Equal(t, want, elapsed, "%d MiB per second", perSecond>>20)
+		h.collections++
+		require.False(t, m.isDue(h), "after a collection")
+	}
+}
+
+var garbage []byte
+
+func TestTheGarbageOfABurstIsReturned(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		runtime.GC()
+		go newGCTuner(64 << 30).run(ctx)
+		synctest.Wait()
+		const burst = maxGarbageBytes / 4
+		garbage = make([]byte, burst)
+		garbage = nil
+		require.Greater(t, readHeap().objects, int64(burst))
+		time.Sleep(2 * minCollectionPause)
+		s := []metrics.Sample{{Name: "/memory/classes/heap/free:bytes"}}
+		metrics.Read(s)
+		require.Less(t, readHeap().objects+int64(s[0].Value.Uint64()), int64(burst/2))
+	})
 }
