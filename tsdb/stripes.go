@@ -17,8 +17,9 @@ const (
 	maxStripes = 1 << 17
 	// seriesPerStripe is the number of entries that a Go map holds without a table.
 	seriesPerStripe = 8
-	// walPerSeries is the size in bytes of two hours of samples every 30 seconds.
-	walPerSeries = 1 << 10
+	// walPerSeries is the size in bytes of five hours of samples every 15 seconds. It errs on the high side,
+	// because the index can grow but not shrink.
+	walPerSeries = 8 << 10
 )
 
 func stripesFor(series uint64) int {

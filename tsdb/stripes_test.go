@@ -20,7 +20,7 @@ func TestStripesGrowWithTheWAL(t *testing.T) {
 	segment := filepath.Join(e.dir, walName, "00000000")
 	require.NoError(t, os.Mkdir(filepath.Dir(segment), 0o700))
 	require.NoError(t, os.WriteFile(segment, nil, 0o600))
-	for size, want := range map[int64]int{0: minStripes, 4 << 20: minStripes, 20 << 20: 4096} {
+	for size, want := range map[int64]int{0: minStripes, 32 << 20: minStripes, 160 << 20: 4096} {
 		require.NoError(t, os.Truncate(segment, size))
 		require.Equal(t, want, firstStripes(e.dir), "WAL of %d bytes", size)
 	}
