@@ -84,7 +84,7 @@ func TestAnUnsentResponseKeepsNoEvictedResult(t *testing.T) {
 		cached := weak.Make(&m.api.results.Get(resultcache.Key{
 			Sources: fmt.Sprintf("a/%d/0|", key.Incarnation),
 			Tenant:  key, Settings: b.State().Settings().GetVersion(), Expression: "m", Lookback: defaultLookback, Interval: 180_000, Phase: ms(0) % 180_000,
-		}).Result[0])
+		})[0].Result[0])
 		r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/?"+form, nil)
 		out, _, err := m.api.run(t.Context(), scope{tenant: "a"}, endpoint{handler: (*API).rangeQuery}, r, nil)
 		require.NoError(t, err)

@@ -37,11 +37,11 @@ type cacheLookup struct {
 	reads  []*tenantRead // of the stamps
 	silent int           // number of members that sent no stamps
 
-	result promql.Matrix
-	valid  []bool // whether result has the value of each step; nil if it has none
+	entry *resultcache.Entry // nil if no entry has a valid step
+	valid []bool             // whether entry has the value of each step
 }
 
-func (c *cacheLookup) reusesSteps() bool { return c != nil && c.valid != nil }
+func (c *cacheLookup) reusesSteps() bool { return c != nil && c.entry != nil }
 
 // ClearResultCache frees the memory of all cached results.
 func (a *API) ClearResultCache() { a.results.Clear() }
@@ -87,11 +87,9 @@ func (e *rangeEvaluation) lookUp(ctx context.Context, header http.Header) *cache
 	if !e.matchesStamps(c) {
 		return nil
 	}
-	if entry := e.api.results.Get(c.key); entry != nil {
-		if valid := entry.Reusable(e.steps, c.inputs); slices.Contains(valid, true) {
-			c.result, c.valid = entry.Result, valid
-			e.countAsReads(c.reads)
-		}
+	c.entry, c.valid = resultcache.Best(e.api.results.Get(c.key), e.steps, c.inputs)
+	if c.reusesSteps() {
+		e.countAsReads(c.reads)
 	}
 	return c
 }
@@ -168,12 +166,30 @@ func (e *rangeEvaluation) matchesStamps(c *cacheLookup) bool {
 	})
 }
 
+// addCachedNotes adds the notes of the reused steps to the annotations of the evaluated steps. It returns false if the
+// response could then lack a note of an uncached response.
+func (e *rangeEvaluation) addCachedNotes() bool {
+	if pieces.DescribeRange(e.annotations, e.expr) {
+		return false
+	}
+	evaluated := pieces.NotesOf(e.annotations, e.text, e.steps)
+	added := false
+	for note := range e.notes {
+		if evaluated[note] == nil {
+			e.annotations.Add(note)
+			added = true
+		}
+	}
+	warnings, infos := e.annotations.CountWarningsAndInfo()
+	return !added || max(warnings, infos) <= maxAnnotations // a note that has outlived its cause must not displace another
+}
+
 // store caches the query's result, if the stamps alone determine it.
 func (e *rangeEvaluation) store(c *cacheLookup, matrix promql.Matrix, v completeness) {
 	results := e.api.results
 	e.api.metrics.cacheHits.Add(float64(e.work.cachedSteps))
 	e.api.metrics.cacheMisses.Add(float64(e.steps.Count - e.work.cachedSteps))
-	if len(v.missing) > 0 || v.outdated || v.disputed || v.undecided || len(e.notes) > 0 || !e.matchesStamps(c) {
+	if len(v.missing) > 0 || v.outdated || v.disputed || v.undecided || pieces.DescribeRange(e.annotations, e.expr) || !e.matchesStamps(c) {
 		return
 	}
 	if e.release != nil {
@@ -188,5 +204,5 @@ func (e *rangeEvaluation) store(c *cacheLookup, matrix promql.Matrix, v complete
 		}
 		matrix = e.joined.Finish()
 	}
-	results.Put(c.key, &resultcache.Entry{Steps: e.steps, Inputs: c.inputs, Result: matrix, ResultBytes: e.joined.Size().Bytes})
+	results.Put(c.key, &resultcache.Entry{Steps: e.steps, Inputs: c.inputs, Result: matrix, ResultBytes: e.joined.Size().Bytes, Notes: e.notes})
 }

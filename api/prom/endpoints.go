@@ -14,7 +14,6 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/stats"
 
-	"github.com/muster-metrics/muster/api/prom/pieces"
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
@@ -63,10 +62,7 @@ func (a *API) rangeQuery(ctx context.Context, q *query, r *http.Request) (*respo
 	if err != nil {
 		return nil, err
 	}
-	if steps, ok := pieces.StepsOf(start, end, step); ok && e.stats == "" && pieces.CanSplit(e.expr) {
-		return (&rangeEvaluation{evaluation: e, steps: steps, end: end}).respond(ctx, r.Header)
-	}
-	return e.respond(ctx, prepareRange(ctx, start, end, step))
+	return e.respondToRange(ctx, start, end, step, r.Header)
 }
 
 const truncatedText = "results truncated due to limit"

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/util/annotations"
 
 	"github.com/muster-metrics/muster/api/prom/pieces"
+	"github.com/muster-metrics/muster/api/prom/resultcache"
 	"github.com/muster-metrics/muster/tsdb/budget"
 )
 
@@ -20,6 +22,8 @@ const readCost = 512
 type pieceLength struct {
 	limit   int // 0 until a piece has not fitted
 	running int // length of the piece that is running or has failed, or 0 if it must not be halved
+	// obstacle is the reason why the query cannot run in pieces, or "".
+	obstacle string
 }
 
 // start returns the length of the next piece, given the number of steps that remain.
@@ -35,12 +39,33 @@ func (p *pieceLength) canHalve() bool { return p.running >= 2*pieces.MinSteps }
 
 // halve shortens the next pieces, and reports whether that may avoid the error.
 func (p *pieceLength) halve(err error) bool {
-	if !p.canHalve() || (!exceedsMemory(err) && !errors.As(err, new(promql.ErrTooManySamples))) {
+	if !p.canHalve() || !exceedsSize(err) {
 		return false
 	}
 	p.limit = (p.running + 1) / 2
 	p.running = 0
 	return true
+}
+
+// exceedsSize reports whether err means that the query needs too much memory or too many samples.
+func exceedsSize(err error) bool {
+	return exceedsMemory(err) || errors.As(err, new(promql.ErrTooManySamples))
+}
+
+// respondToRange evaluates a range query, if possible with the result cache and in pieces.
+func (e *evaluation) respondToRange(ctx context.Context, start, end time.Time, step time.Duration, header http.Header) (*response, error) {
+	steps, ok := pieces.StepsOf(start, end, step)
+	if !ok {
+		return e.respond(ctx, prepareRange(ctx, start, end, step))
+	}
+	e.pieceLength.obstacle = pieces.Obstacle(e.expr)
+	if e.stats != "" {
+		e.pieceLength.obstacle = strings.TrimSuffix("the stats parameter and "+e.pieceLength.obstacle, " and ")
+	}
+	if e.pieceLength.obstacle != "" {
+		return e.respond(ctx, prepareRange(ctx, start, end, step))
+	}
+	return (&rangeEvaluation{evaluation: e, steps: steps, end: end}).respond(ctx, header)
 }
 
 // rangeWork describes how a range query was answered.
@@ -56,10 +81,11 @@ type rangeEvaluation struct {
 	steps pieces.Steps
 	end   time.Time // as requested, which may be after the last step
 
-	joined     *pieces.Result
-	notes      annotations.Annotations
-	work       rangeWork
-	mostSeries int64 // of any piece
+	joined      *pieces.Result
+	annotations annotations.Annotations // of the response
+	notes       pieces.Notes            // of all steps, for the result cache
+	work        rangeWork
+	mostSeries  int64 // of any piece
 	// If one piece had all steps, its result is not copied to joined. The engine owns it until release is called.
 	whole   promql.Matrix
 	release func()
@@ -73,9 +99,9 @@ func (e *rangeEvaluation) respond(ctx context.Context, header http.Header) (*res
 		return nil, err
 	}
 	err := e.assemble(ctx, cached)
-	// An annotation can depend on all steps. A joined result can need more memory than the engine's.
-	if cached.reusesSteps() && ((err == nil && len(e.notes) > 0) || exceedsMemory(err)) {
-		e.api.results.Delete(cached.key)
+	// A joined result can need more memory than the engine's.
+	if cached.reusesSteps() && ((err == nil && !e.addCachedNotes()) || exceedsMemory(err)) {
+		e.api.results.Delete(cached.key, cached.entry)
 		cached = nil
 		rollBack()
 		*e.pieceLength = pieceLength{}
@@ -90,7 +116,7 @@ func (e *rangeEvaluation) respond(ctx context.Context, header http.Header) (*res
 	if e.release == nil {
 		matrix = e.joined.Finish()
 	}
-	out := e.newResponse(matrix, e.notes, nil)
+	out := e.newResponse(matrix, e.annotations, nil)
 	out.release = e.release
 	out.work = e.work
 	if cached != nil {
@@ -102,7 +128,8 @@ func (e *rangeEvaluation) respond(ctx context.Context, header http.Header) (*res
 // assemble computes all steps. cached may be nil.
 func (e *rangeEvaluation) assemble(ctx context.Context, cached *cacheLookup) (err error) {
 	e.joined = pieces.NewResult(e.steps)
-	e.notes = nil
+	e.annotations = nil
+	e.notes = pieces.Notes{}
 	e.work = rangeWork{}
 	if !cached.reusesSteps() {
 		return e.evaluateSteps(ctx, e.steps)
@@ -112,13 +139,23 @@ func (e *rangeEvaluation) assemble(ctx context.Context, cached *cacheLookup) (er
 			to++
 		}
 		if cached.valid[from] {
-			e.work.cachedSteps += to - from
-			err = e.joined.Add(cached.result, e.steps.Slice(from, to), e.reserve)
+			err = e.reuseSteps(cached.entry, e.steps.Slice(from, to))
 		} else {
 			err = e.evaluateSteps(ctx, e.steps.Slice(from, to))
 		}
 	}
 	return err
+}
+
+// reuseSteps takes consecutive steps from an entry of the result cache.
+func (e *rangeEvaluation) reuseSteps(entry *resultcache.Entry, steps pieces.Steps) error {
+	e.work.cachedSteps += steps.Count
+	before := e.notes.Bytes()
+	e.notes.Add(entry.Notes, steps)
+	return e.joined.Add(entry.Result, steps, func(more pieces.Size) error {
+		more.Bytes += e.notes.Bytes() - before
+		return e.reserve(more)
+	})
 }
 
 // evaluateSteps evaluates consecutive steps in as few pieces as fit. Between pieces, only the results stay in memory.
@@ -157,16 +194,18 @@ func (e *rangeEvaluation) evaluatePiece(ctx context.Context, piece pieces.Steps)
 		return err
 	}
 	matrix := res.Value.(promql.Matrix)
+	notes := pieces.NotesOf(res.Warnings, e.text, piece)
 	if piece == e.steps {
-		e.whole, e.notes, e.release = matrix, res.Warnings, pq.Close
+		e.whole, e.release = matrix, pq.Close
+		e.annotations, e.notes = res.Warnings, notes
 		return nil
 	}
 	defer pq.Close()
 	err = e.joined.Add(matrix, piece, func(more pieces.Size) error {
 		more.Bytes += int64((len(e.reads)-reads)*len(e.state.Members())) * readCost
 		for text := range res.Warnings {
-			if e.notes[text] == nil {
-				more.Bytes += 2 * budget.StringsCost([]string{text})
+			if e.annotations[text] == nil {
+				more.Bytes += 4 * budget.StringsCost([]string{text}) // as a key, an error and a note
 			}
 		}
 		kept += more.Bytes
@@ -175,7 +214,8 @@ func (e *rangeEvaluation) evaluatePiece(ctx context.Context, piece pieces.Steps)
 	if err != nil {
 		return err
 	}
-	e.notes.Merge(res.Warnings)
+	e.annotations.Merge(res.Warnings)
+	e.notes.Add(notes, piece)
 	if e.pieceLength.limit > 0 {
 		e.work.pieces++
 		e.account.Hold() // a query that has to wait for memory starts again

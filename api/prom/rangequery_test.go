@@ -26,7 +26,15 @@ func TestARangeQueryThatDoesNotFitRunsInPieces(t *testing.T) {
 		require.EqualValues(t, 400, recorded.Series)
 		_, refused := m.api.cfg.Memory.Used()
 		require.Zero(t, refused)
-		require.Equal(t, http.StatusUnprocessableEntity, ask(t, m.api.Tenant("a"), "query_range", form+"&stats=all").code)
+		for form, obstacle := range map[string]string{
+			form + "&stats=all": "the stats parameter",
+			overRange("topk(3,m)-scalar(sum(m@end()))", 6000):                "the @ modifier",
+			overRange("topk(3,m)-scalar(sum(m@end()))", 6000) + "&stats=all": "the stats parameter and the @ modifier",
+		} {
+			got := ask(t, m.api.Tenant("a"), "query_range", form)
+			require.Equal(t, http.StatusUnprocessableEntity, got.code)
+			require.Regexp(t, "cannot run in shorter pieces because of "+obstacle+"$", got.Error)
+		}
 
 		for _, other := range b.members[1:] {
 			other.status = func(tsdb.Status) tsdb.Status { return tsdb.Status{} }

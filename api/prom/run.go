@@ -125,17 +125,23 @@ func exceedsMemory(err error) bool {
 
 const cardinalityAdvice = "; to find the largest metrics and labels, use the cardinality report: /api/v1/status/tsdb or `muster tenant usage`"
 
-// withAdvice adds the cardinality report to a memory error. It removes the advice to use a larger
-// step, unless the step matters.
+// withAdvice adds the cardinality report to a memory error, and the reason why a range query has not run in pieces. It
+// removes the advice to use a larger step, unless the step matters.
 func (x *execution) withAdvice(err error) error {
-	if !exceedsMemory(err) {
+	if !exceedsSize(err) {
 		return err
 	}
-	text := err.Error()
-	if !x.stepMatters {
-		text = strings.Replace(text, budget.Advice, "ask for a shorter range or fewer series", 1)
+	text := apiErrorOf(err).Error()
+	if exceedsMemory(err) {
+		text += cardinalityAdvice
+		if !x.stepMatters {
+			text = strings.Replace(text, budget.Advice, "ask for a shorter range or fewer series", 1)
+		}
 	}
-	return tooLarge(errors.New(text + cardinalityAdvice))
+	if obstacle := x.pieceLength.obstacle; obstacle != "" {
+		text += "; the query cannot run in shorter pieces because of " + obstacle
+	}
+	return tooLarge(errors.New(text))
 }
 
 // runOnce computes the response once. It concurrently requests the control state revision against

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
+	"github.com/prometheus/prometheus/promql/parser/posrange"
 	"github.com/prometheus/prometheus/promql/promqltest"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/annotations"
@@ -34,32 +35,40 @@ type splitChecker struct {
 }
 
 func (c *splitChecker) NewRangeQuery(ctx context.Context, s storage.Queryable, opts promql.QueryOpts, text string, start, end time.Time, step time.Duration) (promql.Query, error) {
-	if expr, err := testParser.ParseExpr(text); err == nil && CanSplit(expr) {
+	if expr, err := testParser.ParseExpr(text); err == nil && Obstacle(expr) == "" {
 		steps := Steps{Start: start.UnixMilli() - 200_000, Interval: 70_000, Count: 10}
-		assert.Equal(c.t, c.outcome(ctx, s, text, steps, steps.Count), c.outcome(ctx, s, text, steps, MinSteps), text)
+		whole, wholeNotes := c.outcome(ctx, s, text, steps, steps.Count)
+		split, splitNotes := c.outcome(ctx, s, text, steps, MinSteps)
+		assert.Equal(c.t, whole, split, text)
+		assert.Subset(c.t, splitNotes, wholeNotes, text)
 		c.compared++
 	}
 	return c.QueryEngine.NewRangeQuery(ctx, s, opts, text, start, end, step)
 }
 
-func (c *splitChecker) outcome(ctx context.Context, s storage.Queryable, text string, steps Steps, length int) string {
+// outcome returns the result with the kinds of its annotations, and the notes that a cache would keep.
+func (c *splitChecker) outcome(ctx context.Context, s storage.Queryable, text string, steps Steps, length int) (string, []Note) {
+	kept := Notes{}
 	joined := NewResult(steps)
 	var notes annotations.Annotations
 	for i := 0; i < steps.Count; i += length {
 		piece := steps.Slice(i, i+length)
 		q, err := c.engine.NewRangeQuery(ctx, s, nil, text, time.UnixMilli(piece.Start), time.UnixMilli(piece.End()), time.Duration(piece.Interval)*time.Millisecond)
 		if err != nil {
-			return "invalid"
+			return "invalid", nil
 		}
 		res := q.Exec(ctx)
 		if res.Err != nil {
-			return "failed"
+			return "failed", nil
 		}
 		assert.NoError(c.t, joined.Add(res.Value.(promql.Matrix), piece, unlimited))
+		if !DescribeRange(res.Warnings, q.Statement().(*parser.EvalStmt).Expr) {
+			kept.Add(NotesOf(res.Warnings, text, piece), piece)
+		}
 		notes.Merge(res.Warnings)
 		q.Close()
 	}
-	return fmt.Sprint(joined.Finish(), slices.Sorted(maps.Keys(notes)))
+	return fmt.Sprint(joined.Finish(), slices.Sorted(maps.Keys(notes))), slices.Collect(maps.Keys(kept))
 }
 
 func TestPiecesChangeNoResultOfThePromQLCorpus(t *testing.T) {
@@ -85,16 +94,39 @@ func TestReaches(t *testing.T) {
 	} {
 		expr, err := testParser.ParseExpr(text)
 		require.NoError(t, err)
-		require.True(t, CanSplit(expr), text)
+		require.Empty(t, Obstacle(expr), text)
 		require.Equal(t, want, Reaches(expr, 5*time.Second, 10*time.Second), text)
 	}
 }
 
 func TestExpressionsThatDependOnTheRangeAreNotSplit(t *testing.T) {
-	for _, text := range []string{"a @ end()", "rate(a[1m] @ 5)", "rate(a[1m:] @ start())", "a * range()", "limitk(1, a)", "info(a)"} {
+	for text, want := range map[string]string{
+		"a @ end()":              "the @ modifier",
+		"rate(a[1m] @ 5)":        "the @ modifier",
+		"rate(a[1m:] @ start())": "the @ modifier",
+		"a * range()":            "the experimental function range",
+		"limitk(1, a)":           "the experimental aggregation limitk",
+		"info(a)":                "the experimental function info",
+	} {
 		expr, err := testParser.ParseExpr(text)
 		require.NoError(t, err)
-		require.False(t, CanSplit(expr), text)
+		require.Equal(t, want, Obstacle(expr), text)
+	}
+}
+
+func TestANoteEndsWithTheStepsOfItsEvaluation(t *testing.T) {
+	steps := Steps{Interval: 10, Count: 12}
+	sorts := annotations.New().Add(annotations.NewSortInRangeQueryWarning(posrange.PositionRange{}))
+	all := Notes{}
+	for _, from := range []int{0, 2, 8} {
+		piece := steps.Slice(from, from+2)
+		all.Add(NotesOf(sorts, "sort(a)", piece), piece)
+	}
+	require.Equal(t, [][]span{{{0, 30}, {80, 90}}}, slices.Collect(maps.Values(all)))
+	for from, want := range map[int]int{3: 1, 4: 0, 6: 0, 7: 1, 10: 0} {
+		part := Notes{}
+		part.Add(all, steps.Slice(from, from+2))
+		require.Len(t, part, want, "from step %d", from)
 	}
 }
 

@@ -36,40 +36,59 @@ func (s Steps) At(i int) int64 { return s.Start + int64(i)*s.Interval }
 // End returns the time of the last step.
 func (s Steps) End() int64 { return s.At(s.Count - 1) }
 
+// Overlap returns the number of steps that are also steps of other, which must have the same interval and phase.
+func (s Steps) Overlap(other Steps) int {
+	return int(max((min(s.End(), other.End())-max(s.Start, other.Start))/s.Interval+1, 0))
+}
+
 // Slice returns the steps with the indexes [from, to).
 func (s Steps) Slice(from, to int) Steps { return Steps{s.At(from), s.Interval, to - from} }
 
-// CanSplit reports whether the value of an expression at each step is independent of the query's start and end.
-func CanSplit(expr parser.Expr) bool {
-	ok := true
+// Obstacle names a part of an expression that makes its value at a step depend on the query's start or end. It
+// returns "" if there is none, so that the query can run in pieces.
+func Obstacle(expr parser.Expr) (name string) {
 	parser.Inspect(expr, func(node parser.Node, _ []parser.Node) error {
-		ok = ok && ignoresRange(node)
+		name = cmp.Or(name, obstacleIn(node))
 		return nil
 	})
-	return ok
+	return name
 }
 
-func ignoresRange(node parser.Node) bool {
+func obstacleIn(node parser.Node) string {
+	var at bool
+	var duration *parser.DurationExpr
 	switch n := node.(type) {
 	case *parser.VectorSelector:
-		return n.Timestamp == nil && n.StartOrEnd == 0 && n.OriginalOffsetExpr == nil
+		at = n.Timestamp != nil || n.StartOrEnd != 0
+		duration = n.OriginalOffsetExpr
 	case *parser.MatrixSelector:
-		return n.RangeExpr == nil
+		duration = n.RangeExpr
 	case *parser.SubqueryExpr:
-		return n.Timestamp == nil && n.StartOrEnd == 0 && cmp.Or(n.OriginalOffsetExpr, n.RangeExpr, n.StepExpr) == nil
+		at = n.Timestamp != nil || n.StartOrEnd != 0
+		duration = cmp.Or(n.OriginalOffsetExpr, n.RangeExpr, n.StepExpr)
 	case *parser.Call:
-		return !n.Func.Experimental
+		if n.Func.Experimental {
+			return "the experimental function " + n.Func.Name
+		}
 	case *parser.AggregateExpr:
-		return !n.Op.IsExperimentalAggregator()
+		if n.Op.IsExperimentalAggregator() {
+			return "the experimental aggregation " + n.Op.String()
+		}
 	}
-	return true
+	switch {
+	case at:
+		return "the @ modifier"
+	case duration != nil:
+		return "a duration expression"
+	}
+	return ""
 }
 
 // Reach is an inclusive range of the timestamps that a step reads, in milliseconds after the step's time.
 type Reach struct{ From, To int64 }
 
 // Reaches returns what the selectors of an expression read, in order. It joins reaches that are at most gap apart.
-// The expression must satisfy CanSplit.
+// The expression must have no Obstacle.
 func Reaches(expr parser.Expr, lookback, gap time.Duration) (joined []Reach) {
 	var all []Reach
 	parser.Inspect(expr, func(node parser.Node, path []parser.Node) error {

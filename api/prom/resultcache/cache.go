@@ -2,6 +2,7 @@ package resultcache
 
 import (
 	"container/list"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -25,16 +26,22 @@ type Key struct {
 	Interval, Phase int64
 }
 
-// itemBytes is the memory of an entry without its expression, stamps and result.
-const itemBytes = 768
+const (
+	// itemBytes is the memory of an entry without its expression, stamps, result and notes.
+	itemBytes = 768
+	// maxRanges limits the entries of a key. Dashboards that compare days send one expression for several ranges.
+	maxRanges = 16
+	// A new entry replaces an entry of its key if it lacks at most 1/lostShare of that entry's steps, as after a refresh.
+	lostShare = 32
+)
 
-// Cache holds entries within a memory limit. It evicts the least recently used entry of the tenant that has the most
-// bytes. It is safe for concurrent use.
+// Cache holds entries within a memory limit. It evicts the oldest entry of the tenant that has the most bytes. Each
+// query stores a new entry, so that is the least recently used one. It is safe for concurrent use.
 type Cache struct {
 	limit int64
 
 	mu      sync.Mutex
-	items   map[Key]*list.Element
+	items   map[Key][]*list.Element // the newest is first
 	tenants map[tsdb.Key]*tenantItems
 	stats   Stats
 }
@@ -43,7 +50,7 @@ type Cache struct {
 type Stats struct{ Bytes, Evictions int64 }
 
 type tenantItems struct {
-	byUse list.List // of item; the most recently used is first
+	byAge list.List // of item; the newest is first
 	bytes int64
 }
 
@@ -55,27 +62,25 @@ type item struct {
 
 // New returns an empty cache of at most the given number of bytes.
 func New(limit int64) *Cache {
-	return &Cache{limit: limit, items: map[Key]*list.Element{}, tenants: map[tsdb.Key]*tenantItems{}}
+	return &Cache{limit: limit, items: map[Key][]*list.Element{}, tenants: map[tsdb.Key]*tenantItems{}}
 }
 
 // MaxEntryBytes returns the size of the largest entry, which keeps one query from displacing a whole dashboard.
 func (c *Cache) MaxEntryBytes() int64 { return c.limit / 4 }
 
-// Get returns the entry of a key, or nil.
-func (c *Cache) Get(key Key) *Entry {
+// Get returns the entries of a key, the newest first.
+func (c *Cache) Get(key Key) (entries []*Entry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	found := c.items[key]
-	if found == nil {
-		return nil
+	for _, found := range c.items[key] {
+		entries = append(entries, found.Value.(item).entry)
 	}
-	c.tenants[key.Tenant].byUse.MoveToFront(found)
-	return found.Value.(item).entry
+	return entries
 }
 
-// Put replaces the entry of a key, unless the new entry is too large.
+// Put adds an entry, unless it is too large, and removes the entries that it replaces.
 func (c *Cache) Put(key Key, e *Entry) {
-	bytes := itemBytes + int64(len(key.Expression)+len(key.Sources)) + e.ResultBytes
+	bytes := itemBytes + int64(len(key.Expression)+len(key.Sources)) + e.ResultBytes + e.Notes.Bytes()
 	for _, input := range e.Inputs {
 		bytes += StampBytes * int64(cap(input.stamps))
 	}
@@ -85,12 +90,15 @@ func (c *Cache) Put(key Key, e *Entry) {
 	key.Expression = strings.Clone(key.Expression) // it may be a substring of a large request
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.remove(key)
+	c.removeFunc(key, func(old *Entry) bool { return old.Steps.Count-old.Steps.Overlap(e.Steps) <= old.Steps.Count/lostShare })
+	if ranges := c.items[key]; len(ranges) == maxRanges {
+		c.remove(ranges[maxRanges-1])
+	}
 	if c.tenants[key.Tenant] == nil {
 		c.tenants[key.Tenant] = &tenantItems{}
 	}
 	own := c.tenants[key.Tenant]
-	c.items[key] = own.byUse.PushFront(item{key, e, bytes})
+	c.items[key] = slices.Insert(c.items[key], 0, own.byAge.PushFront(item{key, e, bytes}))
 	own.bytes += bytes
 	c.stats.Bytes += bytes
 	for c.stats.Bytes > c.limit {
@@ -100,31 +108,40 @@ func (c *Cache) Put(key Key, e *Entry) {
 				largest = t
 			}
 		}
-		c.remove(largest.byUse.Back().Value.(item).key)
+		c.remove(largest.byAge.Back())
 		c.stats.Evictions++
 	}
 }
 
-// Delete removes the entry of a key, if there is one.
-func (c *Cache) Delete(key Key) {
+// Delete removes an entry of a key, if it is still there.
+func (c *Cache) Delete(key Key, e *Entry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.remove(key)
+	c.removeFunc(key, func(old *Entry) bool { return old == e })
+}
+
+// removeFunc requires c.mu to be held.
+func (c *Cache) removeFunc(key Key, matches func(*Entry) bool) {
+	for _, found := range slices.Clone(c.items[key]) {
+		if matches(found.Value.(item).entry) {
+			c.remove(found)
+		}
+	}
 }
 
 // remove requires c.mu to be held.
-func (c *Cache) remove(key Key) {
-	found := c.items[key]
-	if found == nil {
-		return
-	}
-	own := c.tenants[key.Tenant]
-	bytes := own.byUse.Remove(found).(item).bytes
-	own.bytes -= bytes
-	c.stats.Bytes -= bytes
-	delete(c.items, key)
+func (c *Cache) remove(found *list.Element) {
+	old := found.Value.(item)
+	own := c.tenants[old.key.Tenant]
+	own.byAge.Remove(found)
+	own.bytes -= old.bytes
+	c.stats.Bytes -= old.bytes
 	if own.bytes == 0 {
-		delete(c.tenants, key.Tenant)
+		delete(c.tenants, old.key.Tenant)
+	}
+	c.items[old.key] = slices.DeleteFunc(c.items[old.key], func(e *list.Element) bool { return e == found })
+	if len(c.items[old.key]) == 0 {
+		delete(c.items, old.key)
 	}
 }
 

@@ -45,15 +45,58 @@ func TestALargeTenantEvictsOnlyItsOwnEntries(t *testing.T) {
 	const limit = 1 << 20
 	c := New(limit)
 	key := func(tenant string, i int64) Key { return Key{Tenant: tsdb.Key{Tenant: tenant}, Phase: i} }
-	c.Put(key("small", 0), &Entry{ResultBytes: c.MaxEntryBytes() - itemBytes})
-	c.Put(key("small", 1), &Entry{ResultBytes: c.MaxEntryBytes()})
+	entry := func(bytes int64) *Entry {
+		return &Entry{Steps: pieces.Steps{Interval: 1, Count: 2}, ResultBytes: bytes}
+	}
+	c.Put(key("small", 0), entry(c.MaxEntryBytes()-itemBytes))
+	c.Put(key("small", 1), entry(c.MaxEntryBytes()))
+	c.Put(key("large", 0), entry(10_000))
 	for i := range int64(1000) {
-		c.Put(key("large", i), &Entry{ResultBytes: 10_000})
-		require.NotNil(t, c.Get(key("large", 0)), "an entry that is in use")
+		c.Put(key("large", i+1), entry(10_000))
+		require.Len(t, c.Get(key("large", 0)), 1, "an entry that is refreshed")
+		c.Put(key("large", 0), entry(10_000))
 		require.LessOrEqual(t, c.Stats().Bytes, int64(limit))
 	}
-	require.NotNil(t, c.Get(key("small", 0)))
-	require.Nil(t, c.Get(key("small", 1)))
-	require.Nil(t, c.Get(key("large", 1)))
+	require.NotEmpty(t, c.Get(key("small", 0)))
+	require.Empty(t, c.Get(key("small", 1)))
+	require.Empty(t, c.Get(key("large", 1)))
 	require.Greater(t, c.Stats().Evictions, int64(900))
+}
+
+func TestAKeyKeepsOneEntryForEachRange(t *testing.T) {
+	const day = 1440
+	for name, ranges := range map[string][][2]int{ // the first step and the number of steps
+		"a day and the day before":   {{day, day + 1}, {0, day + 1}},
+		"a day, shifted by 2 hours":  {{120, day + 1}, {0, day + 1}},
+		"six hours, a day, and week": {{7*day - 360, 361}, {6 * day, day + 1}, {0, 7*day + 1}},
+		"each day of a week":         {{0, day}, {day, day}, {2 * day, day}, {3 * day, day}, {4 * day, day}, {5 * day, day}, {6 * day, day}},
+	} {
+		c := New(1 << 20)
+		for refresh := range 100 {
+			for _, r := range ranges {
+				steps := pieces.Steps{Start: int64(r[0] + refresh), Interval: 1, Count: r[1]}
+				_, valid := Best(c.Get(Key{}), steps, nil)
+				if refresh > 0 {
+					require.GreaterOrEqual(t, countTrue(valid), steps.Count-pieces.MinSteps, name)
+				}
+				c.Put(Key{}, &Entry{Steps: steps})
+			}
+			require.LessOrEqual(t, len(c.Get(Key{})), len(ranges), name)
+		}
+	}
+}
+
+func TestTheRangesOfAKeyAreLimited(t *testing.T) {
+	c := New(1 << 20)
+	for i := range int64(100) {
+		c.Put(Key{}, &Entry{Steps: pieces.Steps{Start: 10 * i, Interval: 1, Count: 10}})
+	}
+	entries := c.Get(Key{})
+	require.Len(t, entries, maxRanges)
+	require.EqualValues(t, 990, entries[0].Steps.Start)
+	for _, e := range entries {
+		c.Delete(Key{}, e)
+	}
+	require.Zero(t, c.Stats().Bytes)
+	require.Empty(t, c.items)
 }

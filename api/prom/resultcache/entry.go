@@ -37,6 +37,7 @@ type Entry struct {
 	Inputs      []Input // the same reaches for every entry of a key
 	Result      promql.Matrix
 	ResultBytes int64
+	Notes       pieces.Notes
 }
 
 // Reusable reports for each step of a query with the same key whether the entry has its current value. The other steps
@@ -58,6 +59,9 @@ func (e *Entry) Reusable(steps pieces.Steps, inputs []Input) []bool {
 			clear(valid[from:max(from, to)])
 		}
 		invalidate(last+1, math.MaxInt64) // the stamps of these times cannot be compared
+		if steps.Start < e.Steps.Start {
+			invalidate(math.MinInt64, first-1)
+		}
 		eachChange(e.Inputs[i].stamps, input.stamps, func(mint, maxt int64) {
 			if first <= maxt && mint <= last { // both queries have asked for the stamps of these times
 				invalidate(mint, maxt)
@@ -66,6 +70,31 @@ func (e *Entry) Reusable(steps pieces.Steps, inputs []Input) []bool {
 	}
 	widenSingleSteps(valid)
 	return valid
+}
+
+// Best returns the first entry that has the most steps of a query, and the result of its Reusable method. It returns
+// nil if no step can be reused.
+func Best(entries []*Entry, steps pieces.Steps, inputs []Input) (best *Entry, valid []bool) {
+	most := 0
+	for _, e := range entries {
+		if e.Steps.Overlap(steps) <= most {
+			continue
+		}
+		reusable := e.Reusable(steps, inputs)
+		if n := countTrue(reusable); n > most {
+			best, valid, most = e, reusable, n
+		}
+	}
+	return best, valid
+}
+
+func countTrue(all []bool) (n int) {
+	for _, v := range all {
+		if v {
+			n++
+		}
+	}
+	return n
 }
 
 // eachChange reports the inclusive time ranges that an ID covers in only one of two sorted lists.

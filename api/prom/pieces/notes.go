@@ -1,0 +1,93 @@
+package pieces
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/prometheus/prometheus/promql/parser"
+	"github.com/prometheus/prometheus/util/annotations"
+)
+
+// A Note is the final text of a PromQL warning or info. Unlike the engine's annotations, it is immutable.
+type Note struct {
+	Text string
+	Info bool
+}
+
+func (n Note) Error() string { return n.Text }
+
+// Is lets package annotations distinguish infos from warnings.
+func (n Note) Is(target error) bool { return n.Info && target == annotations.PromQLInfo }
+
+// span is an inclusive range of step times.
+type span struct{ first, last int64 }
+
+// Notes holds each note of a result with the evaluations that caused it. The engine does not report which step
+// of an evaluation was the cause. Pieces must be added in time order.
+type Notes map[Note][]span
+
+// Memory in bytes.
+const (
+	noteBytes = 128 // in the map, without its text
+	spanBytes = 32  // in a slice that is half empty
+)
+
+// NotesOf returns the annotations of one evaluation of a query.
+func NotesOf(all annotations.Annotations, query string, piece Steps) Notes {
+	notes := Notes{}
+	warnings, infos := all.AsStrings(query, 0, 0)
+	for i, text := range slices.Concat(warnings, infos) {
+		notes.extend(Note{text, i >= len(warnings)}, span{piece.Start, piece.End()}, piece.Interval)
+	}
+	return notes
+}
+
+// Add copies the notes that may belong to a step of the next piece.
+func (n Notes) Add(from Notes, piece Steps) {
+	for note, spans := range from {
+		for _, s := range spans {
+			s = span{max(s.first, piece.Start), min(s.last, piece.End())}
+			if s.first <= s.last {
+				n.extend(note, s, piece.Interval)
+			}
+		}
+	}
+}
+
+func (n Notes) extend(note Note, s span, interval int64) {
+	spans := n[note]
+	if last := len(spans) - 1; last >= 0 && spans[last].last+interval == s.first {
+		spans[last].last = s.last
+		return
+	}
+	n[note] = append(spans, s)
+}
+
+// Bytes returns the memory of the notes.
+func (n Notes) Bytes() (sum int64) {
+	for note, spans := range n {
+		sum += int64(noteBytes + len(note.Text) + spanBytes*len(spans))
+	}
+	return sum
+}
+
+// DescribeRange reports whether the text of an annotation has a count or an extreme value of all evaluated steps.
+// Such a text is wrong for any other range.
+func DescribeRange(all annotations.Annotations, expr parser.Expr) bool {
+	return slices.ContainsFunc(all.AsErrors(), func(err error) bool {
+		return errors.Is(err, annotations.HistogramQuantileForcedMonotonicityInfo) ||
+			errors.Is(err, annotations.StartTimeOverlapWarning) ||
+			(errors.Is(err, annotations.InvalidQuantileWarning) && hasComputedQuantile(expr))
+	})
+}
+
+func hasComputedQuantile(expr parser.Expr) (found bool) {
+	parser.Inspect(expr, func(node parser.Node, _ []parser.Node) error {
+		if a, ok := node.(*parser.AggregateExpr); ok && a.Op == parser.QUANTILE {
+			_, isNumber := a.Param.(*parser.NumberLiteral)
+			found = found || !isNumber
+		}
+		return nil
+	})
+	return found
+}
