@@ -3,6 +3,8 @@ package tsdb
 import (
 	"math"
 
+	"github.com/prometheus/prometheus/model/labels"
+
 	"github.com/muster-metrics/muster/tsdb/deleted"
 )
 
@@ -29,9 +31,19 @@ func (f *deletedFilter) discards(series []byte, t int64) bool {
 }
 
 func (f *deletedFilter) check(series []byte, t int64) bool {
-	ls, valid := keepLabels(string(series))
+	var ls labels.Labels // decoded only if a record includes the time
 	for i := range f.set {
-		if r := &f.set[i]; valid && r.MinTime <= t && t <= r.MaxTime && r.Matches(ls) {
+		r := &f.set[i]
+		if t < r.MinTime || r.MaxTime < t {
+			continue
+		}
+		if ls.IsEmpty() {
+			var valid bool
+			if ls, valid = keepLabels(string(series)); !valid {
+				return false
+			}
+		}
+		if r.Matches(ls) {
 			if r.Final != 0 {
 				return true
 			}

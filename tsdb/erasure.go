@@ -53,9 +53,9 @@ type Eraser struct {
 	Adopted func(context.Context, Key, *Erasure) error
 }
 
-// tenantErasure is a tenant's state of erasure. Only Eraser.Erase uses the fields erased and running.
+// tenantErasure is a tenant's state of erasure. Only Eraser.Erase uses the field running.
 type tenantErasure struct {
-	erased  map[uint64]uint64 // content of erasedName
+	erased  atomic.Pointer[map[uint64]uint64] // content of erasedName; nil before the first call of Eraser.Erase
 	running *Erasure
 	// adding is held for reading from the time that AddBlock reads the deletions until its block is archived.
 	adding sync.RWMutex
@@ -94,38 +94,49 @@ func (x *Eraser) Erase(ctx context.Context, key Key) (erased map[uint64]uint64, 
 		return nil, WaitOpen
 	}
 	s, final, path := &t.erasure, x.DB.cfg.Deletions(key).Final(), filepath.Join(t.dir, erasedName)
-	if s.erased == nil && (durable.ReadJSON(path, &s.erased) != nil || s.erased == nil) {
-		s.erased = map[uint64]uint64{}
+	if s.erased.Load() == nil {
+		if durable.ReadJSON(path, &erased) != nil || erased == nil {
+			erased = map[uint64]uint64{}
+		}
+		s.erased.Store(new(erased))
 	}
+	before := *s.erased.Load()
 	forgotten := func(id, revision uint64) bool {
 		return !slices.ContainsFunc(final, func(r deleted.Record) bool { return r.ID == id && r.Final == revision })
 	}
 	if s.running == nil || slices.ContainsFunc(s.running.set, func(r deleted.Record) bool { return forgotten(r.ID, r.Final) }) {
-		set := slices.DeleteFunc(slices.Clone(final), func(r deleted.Record) bool { return s.erased[r.ID] == r.Final })
+		set := slices.DeleteFunc(slices.Clone(final), s.isErased)
 		s.running = nil
 		if len(set) == 0 {
-			return s.erased, nil
+			return before, nil
 		}
 		s.running = &Erasure{eraser: x, t: t, set: set, needs: map[ulid.ULID]erase.Need{}}
 	}
 	if err := s.running.advance(ctx); err != nil {
-		return s.erased, err
+		return before, err
 	}
 	t.ifOpen(func(e *engine) { err = s.hideExemplars(ctx, e) })
 	if err != nil {
-		return s.erased, err
+		return before, err
 	}
-	erased = maps.Clone(s.erased)
+	erased = maps.Clone(before)
 	maps.DeleteFunc(erased, forgotten)
 	for _, r := range s.running.set {
 		erased[r.ID] = r.Final
 	}
 	if err := saveErased(t.dir, erased); err != nil {
-		return s.erased, err
+		return before, err
 	}
-	s.erased, s.running = erased, nil
+	s.erased.Store(new(erased))
+	s.running = nil
 	x.DB.cfg.Log.Info("deleted series erased", "tenant", key.Tenant)
 	return erased, nil
+}
+
+// isErased reports whether the tenant's files are known to have no sample that a record selects.
+func (s *tenantErasure) isErased(r deleted.Record) bool {
+	erased := s.erased.Load()
+	return erased != nil && r.Final != 0 && (*erased)[r.ID] == r.Final
 }
 
 func (s *tenantErasure) hiddenExemplars() deleted.Set {

@@ -40,9 +40,16 @@ type erasureBed struct {
 
 func newErasureBed(t *testing.T) *erasureBed {
 	b := &erasureBed{t: t, clock: newClock(start.Add(90 * time.Minute))}
-	b.cfg = Config{Dir: t.TempDir(), MinFree: -1, ChunkFileBytes: 1 << 20, Now: b.clock.now, Deletions: func(Key) deleted.Set { return b.set }}
-	b.DB = reopenDB(t, b.cfg)
+	b.open(Config{Dir: t.TempDir(), ChunkFileBytes: 1 << 20})
 	return b
+}
+
+func (b *erasureBed) open(cfg Config) {
+	cfg.MinFree = -1
+	cfg.Now = b.clock.now
+	cfg.Deletions = func(Key) deleted.Set { return b.set }
+	b.cfg = cfg
+	b.DB = reopenDB(b.t, cfg)
 }
 
 // scrape writes a sample of up and of the other series.
@@ -156,6 +163,35 @@ func TestErasureOfATimeRangeEndsWhileMatchingSeriesComeAndGo(t *testing.T) {
 	}
 	b.set = nil
 	expectHeld(t, b.DB, viewLabels(leakedSeries).String(), later...)
+}
+
+func TestAnErasedDeletionCostsNothingOutsideItsTime(t *testing.T) {
+	b := newErasureBed(t)
+	var all [][]byte
+	for i := range 1000 {
+		all = append(all, metric("login", "i", fmt.Sprint(i), "password", leaked))
+	}
+	b.scrape(0, all...)
+	now := b.clock.now().UnixMilli()
+	allocations := func(mint int64) float64 {
+		return testing.AllocsPerRun(3, func() {
+			q, err := b.DB.ChunkQuerier(acme, mint, now)
+			require.NoError(t, err)
+			defer q.Close()
+			values, _, err := q.LabelValues(t.Context(), "i", nil)
+			require.NoError(t, err)
+			require.Len(t, values, len(all))
+		})
+	}
+	end := now - (24 * time.Hour).Milliseconds()
+	without := allocations(end + 1)
+	b.set = leakUntil(end, 10)
+	require.Greater(t, allocations(end+1), 10*without, "the deletion is not erased yet")
+	require.NoError(t, b.erase())
+	require.Less(t, allocations(end+1), 2*without)
+	require.Greater(t, allocations(end), 10*without, "within its time, a record keeps filtering")
+	b.set = leakUntil(end, 11)
+	require.Greater(t, allocations(end+1), 10*without, "another deletion has the same ID after a recovery")
 }
 
 func TestQueriesMissNothingWhileBlocksAreReplaced(t *testing.T) {

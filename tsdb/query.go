@@ -36,6 +36,7 @@ func (d *DB) querierWithout(hidden deleted.Set, key Key, mint, maxt int64) (stor
 	if err != nil {
 		return nil, fmt.Errorf("query: %w", err)
 	}
+	hidden = hidden.ForTimes(mint, maxt, t.erasure.isErased)
 	if q, idle, err := t.readIdle(mint, maxt); err != nil {
 		return nil, fmt.Errorf("query: %w", err)
 	} else if idle {

@@ -27,6 +27,12 @@ func appendKept(out []Chunk, c Chunk, times tombstones.Intervals) ([]Chunk, erro
 	return out, err
 }
 
+// deletionsIn returns the records that the request must apply to blocks with the given time range.
+func (r request) deletionsIn(mint, maxt int64) deleted.Set {
+	isErased := func(record deleted.Record) bool { return record.ErasedInBucket }
+	return r.Deleted.Overlapping(mint, maxt).ForTimes(r.period.Begin, r.period.End, isErased)
+}
+
 // certain returns the matchers whose result does not depend on a guess of the written names.
 func (r request) certain(ms []*labels.Matcher) []*labels.Matcher {
 	if r.form.IsExact() {

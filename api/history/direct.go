@@ -122,7 +122,7 @@ func (d *direct) readBlocks(ctx context.Context, sel Selection, send func(contex
 
 func (d *direct) request(sel Selection, n need, progress func(fetched bool)) request {
 	r := request{Selection: sel, period: n.period, hides: sel.hides(n.Block), form: n.Form}
-	r.Deleted = r.Deleted.Overlapping(n.MinTime, n.MaxTime)
+	r.Deleted = r.deletionsIn(n.MinTime, n.MaxTime)
 	r.direct = &blockRead{d.cfg.Cache, reader.Query{
 		Block: n.Block, Period: n.period, Omit: sel.Tenant.added(), Progress: progress,
 		Charge: func(bytes int64) error { return abortOn(sel.Charge(bytes)) },

@@ -113,7 +113,7 @@ func (r request) run(ctx context.Context, e *endpoint, method string, send func(
 	if r.period.Begin > r.period.End {
 		return nil
 	}
-	r.Deleted = r.Deleted.Overlapping(r.span.Begin, r.span.End)
+	r.Deleted = r.deletionsIn(r.span.Begin, r.span.End)
 	var reserved int64
 	defer func() { _ = r.Charge(-reserved) }()
 	return e.call(ctx, method, func(ctx context.Context, received func(int)) error {

@@ -12,7 +12,7 @@ import (
 )
 
 // Querier returns a querier without the deleted samples. q must cover [mint, maxt]. Records of other times
-// apply too, because chunks and label lookups reach beyond that range.
+// apply too; see ForTimes.
 func (s Set) Querier(q storage.ChunkQuerier, mint, maxt int64) storage.ChunkQuerier {
 	if len(s) == 0 {
 		return q

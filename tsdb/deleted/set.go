@@ -26,7 +26,11 @@ type Record struct {
 	Matchers []*labels.Matcher
 	// MinTime and MaxTime are inclusive, in Unix milliseconds.
 	MinTime, MaxTime int64
+	// ErasedInBucket is true while the control state records that no block in the bucket has the samples.
+	ErasedInBucket bool
 }
+
+func (r *Record) overlaps(mint, maxt int64) bool { return r.MinTime <= maxt && mint <= r.MaxTime }
 
 // Matches reports whether the record selects a series.
 func (r *Record) Matches(ls labels.Labels) bool {
@@ -48,7 +52,13 @@ func (s Set) Final() Set { return s.without(func(r Record) bool { return r.Final
 
 // Overlapping returns the records that include a time in [mint, maxt].
 func (s Set) Overlapping(mint, maxt int64) Set {
-	return s.without(func(r Record) bool { return r.MaxTime < mint || maxt < r.MinTime })
+	return s.without(func(r Record) bool { return !r.overlaps(mint, maxt) })
+}
+
+// ForTimes returns the records that a read of [mint, maxt] must apply. Chunks and label lookups reach beyond that
+// range, so a record of other times applies until the storage has erased it.
+func (s Set) ForTimes(mint, maxt int64, isErased func(Record) bool) Set {
+	return s.without(func(r Record) bool { return !r.overlaps(mint, maxt) && isErased(r) })
 }
 
 // For returns the records that may select a series that matches ms.
