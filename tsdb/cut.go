@@ -11,6 +11,7 @@ import (
 	"github.com/oklog/ulid/v2"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/torn"
 )
 
@@ -24,6 +25,9 @@ func (c *Config) cutEvery() time.Duration {
 func offsetOf(store string, k Key) float64 {
 	return float64(xxhash.Sum64String(store+"/"+k.String())>>11) / (1 << 53)
 }
+
+// CompactionDue returns the time from the start of a block time range to its head compaction, in block durations.
+func CompactionDue(store string, k Key) float64 { return 1.5 + offsetOf(store, k)/10 }
 
 // dueWindow returns the number of the newest block time range (window) that is due for head
 // compaction at now. With block duration d, window k covers [k·d, (k+1)·d) and is due at (k+1)·d
@@ -277,6 +281,9 @@ func (e *engine) compact(ctx context.Context, f func() error) error {
 	written, done := make(chan struct{}), make(chan struct{})
 	e.endTurn = sync.OnceFunc(func() { <-e.cfg.blockTurn; close(written) })
 	defer e.endTurn()
+	if !e.urgent.Load() { // while memory is short, writes get no margin for the compaction
+		defer blockdir.StartWriting(e.db.Head().NumSeries())()
+	}
 	go e.reads.limit(written, done, e.cfg.maxReadWait)
 	defer close(done)
 	return e.runCut(f)

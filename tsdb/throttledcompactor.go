@@ -3,6 +3,7 @@ package tsdb
 import (
 	"context"
 	"log/slog"
+	"path/filepath"
 
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/client_golang/prometheus"
@@ -12,6 +13,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
@@ -49,8 +51,17 @@ func (c throttledCompactor) Write(dest string, b promtsdb.BlockReader, mint, max
 	if late {
 		c.engine.reads.wroteLate(ids, c.engine.db.Head().MaxOOOTime())
 	}
+	for _, id := range ids {
+		dir := filepath.Join(dest, id.String())
+		if err := blockdir.TrimChunks(dir, dir+unfinishedSuffix); err != nil { // the block is complete
+			c.engine.cfg.Log.Warn("failed to trim chunk files", "tenant", c.engine.key.Tenant, "block", id, "err", err)
+		}
+	}
 	return ids, err
 }
+
+// unfinishedSuffix follows a block ID in the name of a directory that the TSDB removes when it opens.
+const unfinishedSuffix = ".tmp-for-creation"
 
 type throttledBlock struct {
 	promtsdb.BlockReader

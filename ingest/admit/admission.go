@@ -34,6 +34,9 @@ type Config struct {
 	// MemoryInUse returns the bytes of memory that this process uses, after a garbage collection if
 	// its argument is true. The default uses the Go runtime's metrics.
 	MemoryInUse func(collect bool) int64
+	// TransientMemory estimates the bytes that background work, such as a scheduled compaction, will free when it
+	// ends. It may be nil.
+	TransientMemory func() int64
 	// Heads is compacted while memory use is high. It may be nil.
 	Heads Compactor
 	// ClearCaches is called while memory use is close to refusing writes. It may be nil.

@@ -29,11 +29,15 @@ import (
 // rest of the budget is headroom for garbage. The collector runs more often as that headroom
 // shrinks, which is the reason for the margins.
 //
+// Below 7/8 of the budget, the memory of background work does not count. Refusing writes would not end that work
+// sooner, and a node whose series fit would refuse writes at every compaction.
+//
 // While it refuses requests, the guard triggers garbage collections, because an idle process would
 // not run any. Each restriction is lifted a sixteenth of the budget below its threshold.
 type memoryGuard struct {
 	budget      int64 // memory budget in bytes; 0 means no limit
 	inUse       func(collect bool) int64
+	transient   func() int64
 	heads       Compactor // may be nil
 	tenants     Throttler // may be nil
 	clearCaches func()    // may be nil
@@ -45,6 +49,7 @@ type memoryGuard struct {
 	used             atomic.Int64
 	state            atomic.Int32
 	writeLimit       int64     // memory use from which all writes are refused
+	transientBytes   int64     // the most transient memory that the last garbage collection may have found
 	wantsCollection  bool      // whether the Throttler waits for a garbage collection
 	collected        time.Time // when the garbage collector was last triggered
 	collectionTook   time.Duration
@@ -92,6 +97,10 @@ func newMemoryGuard(cfg Config, log *slog.Logger) *memoryGuard {
 	m := &memoryGuard{budget: cfg.MemoryBudget, inUse: cfg.MemoryInUse, heads: cfg.Heads, tenants: cfg.Tenants, minInterval: cfg.MinMemoryInterval, log: log}
 	m.writeLimit = m.budget / 8 * 6
 	m.clearCaches = cfg.ClearCaches
+	m.transient = cfg.TransientMemory
+	if m.transient == nil {
+		m.transient = func() int64 { return 0 }
+	}
 	if m.inUse == nil {
 		m.inUse = runtimeMemory
 	}
@@ -188,20 +197,16 @@ func (m *memoryGuard) compact(ctx context.Context) (freed int64) {
 // Check measures memory use and updates the guard's state.
 func (m *memoryGuard) Check(now time.Time) {
 	was := m.state.Load()
-	used := m.inUse(false)
-	keepsRefusing := was != memoryFree && m.stateFor(used, was) == was
-	if pause := now.Sub(m.collected); pause >= collectEvery && (keepsRefusing || m.wantsCollection && pause >= collectionShare*m.collectionTook) {
-		used = m.inUse(true)
-		m.collected, m.collectionTook = now, time.Since(now)
-	}
+	used := m.measure(now, was)
 	m.used.Store(used)
 	if m.clearCaches != nil && used >= m.budget/16*11 {
 		m.clearCaches()
 	}
+	lasting := m.lasting(used, was)
 	if m.tenants != nil {
-		m.writeLimit, m.wantsCollection = m.tenants.Update(used)
+		m.writeLimit, m.wantsCollection = m.tenants.Update(lasting)
 	}
-	is := m.stateFor(used, was)
+	is := m.stateFor(lasting, was)
 	m.recordShortage(now, is)
 	if is == was {
 		return
@@ -214,6 +219,32 @@ func (m *memoryGuard) Check(now time.Time) {
 		m.refusingSince.Store(nil)
 	}
 	m.logChange(was, is, used)
+}
+
+// measure returns the memory use. It first runs a garbage collection if a decision depends on it.
+func (m *memoryGuard) measure(now time.Time, was int32) int64 {
+	transient := m.transient()
+	used := m.inUse(false)
+	if transient > m.transientBytes || used < m.budget/2 {
+		m.transientBytes = transient
+	}
+	keepsRefusing := was != memoryFree && m.stateFor(m.lasting(used, was), was) == was
+	isOutdated := m.wantsCollection || transient < m.transientBytes
+	pause := now.Sub(m.collected)
+	if pause >= collectEvery && (keepsRefusing || (isOutdated && pause >= collectionShare*m.collectionTook)) {
+		used = m.inUse(true)
+		m.collected, m.collectionTook = now, time.Since(now)
+		m.transientBytes = max(transient, m.transient())
+	}
+	return used
+}
+
+// lasting returns the part of the memory use that counts for refusals.
+func (m *memoryGuard) lasting(used int64, was int32) int64 {
+	if was == memoryFull || used >= m.budget/8*7 {
+		return used
+	}
+	return used - min(m.transientBytes, m.budget/8, used)
 }
 
 // stateFor returns the state for the given memory use in bytes. Because of hysteresis, the result

@@ -40,6 +40,7 @@ type Writer struct {
 	size    int64
 	symbols map[string]struct{}
 	meta    promtsdb.BlockMeta
+	end     func() // see StartWriting
 }
 
 // NewWriter starts a block in the empty directory dir. Each chunk file is preallocated with
@@ -59,6 +60,7 @@ func NewWriter(dir string, segmentBytes int64) (*Writer, error) {
 	if err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
+	w.end = StartWriting(0)
 	return w, nil
 }
 
@@ -106,10 +108,13 @@ func (w *Writer) EntryBytes() int64 { return w.size }
 func (w *Writer) Finish(ctx context.Context) (promtsdb.BlockMeta, error) {
 	err := errors.Join(w.chunks.Close(), w.entries.Flush())
 	w.chunks = nil
-	if err == nil && w.meta.Stats.NumSeries > 0 {
-		return w.meta, w.writeIndex(ctx)
+	if err != nil || w.meta.Stats.NumSeries == 0 {
+		return promtsdb.BlockMeta{}, err
 	}
-	return promtsdb.BlockMeta{}, err
+	if err := TrimChunks(w.dir, filepath.Join(w.dir, "copies")); err != nil {
+		return promtsdb.BlockMeta{}, err
+	}
+	return w.meta, w.writeIndex(ctx)
 }
 
 func (w *Writer) writeIndex(ctx context.Context) (err error) {
@@ -139,6 +144,7 @@ func (w *Writer) writeIndex(ctx context.Context) (err error) {
 
 // Close releases the Writer's files.
 func (w *Writer) Close() error {
+	w.end()
 	if w.chunks != nil {
 		return errors.Join(w.chunks.Close(), w.file.Close())
 	}

@@ -59,8 +59,8 @@ func lock(path string) (unlock func()) {
 	}
 }
 
-// ReplaceBy is like Replace, but uses the caller's temporary file, which must be in the same
-// directory as path. It closes the temporary file, and removes it on error.
+// ReplaceBy is like Replace, but uses the caller's temporary file, which must be on the same
+// file system as path. It closes the temporary file, and removes it on error.
 func ReplaceBy(tmp *os.File, path string, write func(io.Writer) error) error {
 	err := write(tmp)
 	if err == nil {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/muster-metrics/muster/ingest/admit"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/throttle"
 )
 
@@ -42,6 +43,9 @@ func (n *Node) admitConfig() admit.Config {
 		Heads:             n.TSDB.Relief(),
 		ClearCaches:       func() { n.prom.ClearResultCache() },
 		MinMemoryInterval: n.cfg.Timing.MinInterval,
+	}
+	if cfg.MemoryInUse == nil { // a simulated heap has no buffers
+		cfg.TransientMemory = blockdir.WritingBytes
 	}
 	if n.throttle != nil {
 		cfg.Tenants = n.throttle

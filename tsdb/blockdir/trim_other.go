@@ -1,0 +1,5 @@
+//go:build !linux
+
+package blockdir
+
+func keepsAllocations(string) bool { return false }
