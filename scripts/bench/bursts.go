@@ -32,6 +32,7 @@ type comparison struct {
 	loads    [2]*load.Load
 	writes   [2]load.Answers // responses to the measured writes
 	table    io.Writer
+	last     estimate // of the newest row
 }
 
 // measureBursts compares the binary with the baseline, for each load and cluster size. Without a
@@ -228,7 +229,8 @@ func (c *comparison) compare(name, unit string, perBurst float64, send func(side
 		return err
 	}
 	units := float64(2*c.times) * perBurst
-	fmt.Fprintf(c.table, "%s, %s\t%.2f\t%.2f\t%v\n", name, unit, sumOf(seconds[0])/units, sumOf(seconds[1])/units, estimateRatio(seconds[0], seconds[1]))
+	c.last = estimateRatio(seconds[0], seconds[1])
+	fmt.Fprintf(c.table, "%s, %s\t%.2f\t%.2f\t%v\n", name, unit, sumOf(seconds[0])/units, sumOf(seconds[1])/units, c.last)
 	return nil
 }
 

@@ -6,7 +6,8 @@
 // --history it checks the cost of reads and compactions in the bucket against fixed limits. With --rules
 // and --small-queries it compares the CPU time of rules and of small queries with Prometheus. With
 // --scraped one real Prometheus sends node exporter metrics to all clusters at once. With --aged it
-// measures a dashboard over 90 days of samples; see package aged.
+// measures a dashboard over 90 days of samples; see package aged. With --steady it measures memory at an
+// ordinary load; see package steady.
 //
 // # Comparing two binaries
 //
@@ -68,6 +69,8 @@ type options struct {
 	scraped         time.Duration
 	profiles        string
 	aged            string
+	steady          string
+	steadySeries    int
 	data            string
 	mergeWait       time.Duration
 	pairs           bool
@@ -108,6 +111,8 @@ func main() {
 	flag.DurationVar(&o.scraped, "scraped", 0, "measure for this long while one Prometheus sends node exporter metrics to all clusters at once")
 	flag.StringVar(&o.profiles, "profiles", "", "with --rules, --small-queries or --aged, a directory for the nodes' CPU profiles, which are taken after each measurement")
 	flag.StringVar(&o.aged, "aged", "", "measure a dashboard on three nodes with 90 days of samples: all, or some of "+strings.Join(agedParts(), ",")+"; needs Linux")
+	flag.StringVar(&o.steady, "steady", "", "measure memory at an ordinary load: all, or some of head,cluster,saturated,million; needs Linux")
+	flag.IntVar(&o.steadySeries, "steady-series", 0, "with --steady, the active series of head or million, a multiple of 500; turns their limits off")
 	flag.StringVar(&o.data, "data", "", "with --aged, a directory that keeps the generated data for later runs")
 	flag.DurationVar(&o.mergeWait, "merge-wait", 5*time.Minute, "with --aged, the longest wait for the nodes to merge their blocks")
 	flag.BoolVar(&o.pairs, "pairs", false, "measure the writes of an HA pair of senders, with and without deduplication")
@@ -115,7 +120,7 @@ func main() {
 	flag.StringVar(&o.bursts, "bursts", "", "compare with --baseline by alternating bursts of writes and queries, under these loads: large, small, or large,small")
 	flag.StringVar(&o.history, "history", "", "check the cost of work in the bucket: reads, compaction, or reads,compaction; needs Linux, minio and thanos")
 	flag.IntVar(&o.fsync, "fsync", 0, "compare the writes of this many tenants with and without durability: fsync, by alternating bursts")
-	flag.StringVar(&o.baseline, "baseline", "", "another muster binary to compare with; needs --bursts, --scaling or --small-queries")
+	flag.StringVar(&o.baseline, "baseline", "", "another muster binary to compare with; needs --bursts, --scaling, --small-queries or --steady")
 	flag.StringVar(&o.baselineShards, "baseline-shards", "", "with --bursts, the shards with which the baseline's tenants are created")
 	flag.BoolVar(&o.queries, "queries", true, "with --bursts, also compare queries")
 	flag.IntVar(&o.deletions, "deletions", 0, "with --bursts, the number of deletions that the first tenant has, except on the baseline; they match no series")
@@ -169,8 +174,11 @@ func run(ctx context.Context, o options) (err error) {
 	if o.scaling != "" {
 		return measureScaling(ctx, o)
 	}
+	if o.steady != "" {
+		return measureSteady(ctx, o)
+	}
 	if o.baseline != "" && !o.smallQueries {
-		return errors.New("--baseline needs --bursts, --scaling or --small-queries, such as --bursts large")
+		return errors.New("--baseline needs --bursts, --scaling, --small-queries or --steady, such as --bursts large")
 	}
 	if o.aged != "" {
 		return measureAged(ctx, o)

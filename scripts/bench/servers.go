@@ -52,6 +52,7 @@ func startMuster(ctx context.Context, o options, nodes int) (*fleet.Fleet, error
 type peer struct {
 	server
 	processes []*exec.Cmd
+	onLaunch  func(pid int) // may be nil
 }
 
 // start launches one more process of a third-party server, and waits until it reports
@@ -68,6 +69,9 @@ func (p *peer) launch(ctx context.Context, cmd *exec.Cmd, readyURL string) error
 		return err
 	}
 	p.processes, p.pids = append(p.processes, cmd), append(p.pids, cmd.Process.Pid)
+	if p.onLaunch != nil {
+		p.onLaunch(cmd.Process.Pid)
+	}
 	return fleet.AwaitWithin(ctx, 5*time.Minute, 100*time.Millisecond, func(ctx context.Context) error {
 		_, err := (&server{url: readyURL}).get(ctx, "", io.Discard)
 		return err
@@ -85,6 +89,7 @@ func (p *peer) shutDown() (err error) {
 	for _, cmd := range slices.Backward(p.processes) {
 		err = errors.Join(err, cmd.Process.Signal(os.Interrupt), cmd.Wait())
 	}
+	p.processes, p.pids = nil, nil
 	return err
 }
 
@@ -96,7 +101,7 @@ func (p *peer) startPrometheus(ctx context.Context, o options) error {
 	return p.startPrometheusWith(ctx, o, "rule_files: ["+prometheusRuleFile+"]\n")
 }
 
-func (p *peer) startPrometheusWith(ctx context.Context, o options, configText string) error {
+func (p *peer) startPrometheusWith(ctx context.Context, o options, configText string, flags ...string) error {
 	config := filepath.Join(o.dir, "prometheus.yml")
 	if err := os.WriteFile(config, []byte(configText), 0o600); err != nil {
 		return err
@@ -107,8 +112,8 @@ func (p *peer) startPrometheusWith(ctx context.Context, o options, configText st
 	}
 	p.name, p.dir, p.url = "Prometheus", filepath.Join(o.dir, "prometheus"), "http://"+free[0]
 	p.targets = []load.Target{{Name: p.name, URL: p.url + "/api/v1/write"}}
-	return p.start(ctx, free[0], o.prometheus, "--config.file="+config, "--storage.tsdb.path="+p.dir,
-		"--web.listen-address="+free[0], "--web.enable-remote-write-receiver", "--storage.tsdb.retention.time="+peerRetention, quiet)
+	return p.start(ctx, free[0], o.prometheus, append(flags, "--config.file="+config, "--storage.tsdb.path="+p.dir,
+		"--web.listen-address="+free[0], "--web.enable-remote-write-receiver", "--storage.tsdb.retention.time="+peerRetention, quiet)...)
 }
 
 // quiet is the flag that limits the logs of Prometheus and Thanos to errors.
