@@ -2,6 +2,8 @@ package prom
 
 import (
 	"fmt"
+	"math/rand/v2"
+	"net/url"
 	"strings"
 	"testing"
 	"time"
@@ -37,18 +39,38 @@ func TestGraphsWithNotesAreCached(t *testing.T) {
 	})
 }
 
-func TestACachedNoteEndsWithItsEvaluation(t *testing.T) {
+func TestACachedNoteEndsWithItsCause(t *testing.T) {
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newCachingCluster(t, 3)
+		b.writeCounter(b.AddTenant("a"), 16*time.Hour, 12*time.Hour, 1, "__name__", "m")
+		hits := 0
+		for age := 10 * time.Hour; age > 5*time.Hour; age -= 5 * time.Minute {
+			got, steps := b.members[0].graph("a", graphOf("rate(m[20m])", 5*time.Minute, age))
+			require.Equal(t, age >= 410*time.Minute, len(got.Infos) == 1, "the graph ends %v ago", age)
+			hits += steps
+		}
+		require.Greater(t, hits, 60*61*9/10)
+	})
+}
+
+func TestCachedNotesFollowRandomRanges(t *testing.T) {
+	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newCachingCluster(t, 3)
 		key := b.AddTenant("a")
-		b.writeCounter(key, 16*time.Hour, 14*time.Hour, 1, "__name__", "m")
+		b.writeCounter(key, 16*time.Hour, 12*time.Hour, 1, "__name__", "early")
+		b.writeCounter(key, 9*time.Hour, 530*time.Minute, 1, "__name__", "brief")
+		b.writeCounter(key, 6*time.Hour, 0, 1, "__name__", "late")
+		rnd := rand.New(rand.NewPCG(1, 2))
 		m := b.members[0]
-		for hours := 10; hours >= 0; hours-- {
-			hits := testutil.ToFloat64(m.api.metrics.cacheHits)
-			got := ask(t, m.api.Tenant("a"), "query_range", graphOf("rate(m[20m])", 5*time.Minute, time.Duration(hours)*time.Hour))
-			require.Equal(t, hours >= 5, len(got.Infos) == 1, "the graph ends %d hours ago", hours)
-			require.Equal(t, hours < 10, testutil.ToFloat64(m.api.metrics.cacheHits) > hits)
+		for range 200 {
+			end := time.Duration(rnd.IntN(150)) * 5 * time.Minute
+			start := end + time.Duration(25+rnd.IntN(100))*5*time.Minute
+			form := fmt.Sprintf("query=%s&start=%d&end=%d&step=300", url.QueryEscape("rate(early[20m]) or rate(brief[20m]) or rate(late[20m])"), ms(start)/1000, ms(end)/1000)
+			m.graph("a", form)
 		}
+		require.Greater(t, testutil.ToFloat64(m.api.metrics.cacheHits), 2*testutil.ToFloat64(m.api.metrics.cacheMisses))
 	})
 }
 
@@ -83,7 +105,7 @@ func TestNotesThatDescribeTheWholeRangeAreExact(t *testing.T) {
 	})
 }
 
-func TestAnOutlivedNoteDisplacesNoOther(t *testing.T) {
+func TestAnEndedNoteDisplacesNoOther(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newCachingCluster(t, 3)
 		key := b.AddTenant("a")

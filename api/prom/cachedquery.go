@@ -28,6 +28,8 @@ const (
 	uncachedRange = 2 * time.Hour
 	// maxReaches limits the requests for stamps of a query with many offsets or tenants.
 	maxReaches = 8
+	// notePieces is the number of pieces in which steps are evaluated to find the cause of a note.
+	notePieces = 4
 )
 
 // cacheLookup holds the cache key and the current stamps of a range query, and the cached steps that are still valid.
@@ -39,6 +41,8 @@ type cacheLookup struct {
 
 	entry *resultcache.Entry // nil if no entry has a valid step
 	valid []bool             // whether entry has the value of each step
+	// findsNotes makes the other steps run in several pieces, which shows where the causes of their notes are.
+	findsNotes bool
 }
 
 func (c *cacheLookup) reusesSteps() bool { return c != nil && c.entry != nil }
@@ -166,10 +170,26 @@ func (e *rangeEvaluation) matchesStamps(c *cacheLookup) bool {
 	})
 }
 
+// assembleWithNotes computes all steps. If the reused steps may lack the cause of a note, it evaluates them too.
+func (e *rangeEvaluation) assembleWithNotes(ctx context.Context, c *cacheLookup) error {
+	rollBack := e.savepoint()
+	if err := e.assemble(ctx, c); err != nil {
+		return err
+	}
+	doubtful := e.notes.Doubtful(e.steps.Interval)
+	if len(doubtful) == 0 {
+		return nil
+	}
+	rollBack()
+	resultcache.Invalidate(c.valid, e.steps, doubtful)
+	c.findsNotes = true
+	return e.assemble(ctx, c)
+}
+
 // addCachedNotes adds the notes of the reused steps to the annotations of the evaluated steps. It returns false if the
-// response could then lack a note of an uncached response.
+// notes could then differ from those of an uncached response.
 func (e *rangeEvaluation) addCachedNotes() bool {
-	if pieces.DescribeRange(e.annotations, e.expr) {
+	if pieces.DescribeRange(e.annotations, e.expr) || len(e.notes.Doubtful(e.steps.Interval)) > 0 {
 		return false
 	}
 	evaluated := pieces.NotesOf(e.annotations, e.text, e.steps)
@@ -181,7 +201,7 @@ func (e *rangeEvaluation) addCachedNotes() bool {
 		}
 	}
 	warnings, infos := e.annotations.CountWarningsAndInfo()
-	return !added || max(warnings, infos) <= maxAnnotations // a note that has outlived its cause must not displace another
+	return !added || max(warnings, infos) <= maxAnnotations // one note with two positions in the query must not displace another
 }
 
 // store caches the query's result, if the stamps alone determine it.

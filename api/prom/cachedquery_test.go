@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"slices"
 	"testing"
 	"time"
 
@@ -40,6 +41,9 @@ func (m *member) graph(tenant, form string) (reply, int) {
 	r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/api/v1/query_range?"+form, nil)
 	r.Header.Set("Cache-Control", "private, No-Store")
 	uncached := record(t, m.api.Tenant(tenant), r)
+	for _, notes := range [][]string{cached.Warnings, cached.Infos, uncached.Warnings, uncached.Infos} {
+		slices.Sort(notes) // the engine returns them in random order
+	}
 	require.Equal(t, string(uncached.Data), string(cached.Data), form)
 	require.Equal(t, uncached, cached, form)
 	return cached, int(testutil.ToFloat64(m.api.metrics.cacheHits) - hits)

@@ -98,7 +98,7 @@ func (e *rangeEvaluation) respond(ctx context.Context, header http.Header) (*res
 	if err := errors.Join(ctx.Err(), e.Failure()); err != nil {
 		return nil, err
 	}
-	err := e.assemble(ctx, cached)
+	err := e.assembleWithNotes(ctx, cached)
 	// A joined result can need more memory than the engine's.
 	if cached.reusesSteps() && ((err == nil && !e.addCachedNotes()) || exceedsMemory(err)) {
 		e.api.results.Delete(cached.key, cached.entry)
@@ -138,10 +138,13 @@ func (e *rangeEvaluation) assemble(ctx context.Context, cached *cacheLookup) (er
 		for to < e.steps.Count && cached.valid[to] == cached.valid[from] {
 			to++
 		}
-		if cached.valid[from] {
-			err = e.reuseSteps(cached.entry, e.steps.Slice(from, to))
-		} else {
-			err = e.evaluateSteps(ctx, e.steps.Slice(from, to))
+		switch steps := e.steps.Slice(from, to); {
+		case cached.valid[from]:
+			err = e.reuseSteps(cached.entry, steps)
+		case cached.findsNotes:
+			err = e.evaluateParts(ctx, steps, notePieces)
+		default:
+			err = e.evaluateSteps(ctx, steps)
 		}
 	}
 	return err
@@ -156,6 +159,17 @@ func (e *rangeEvaluation) reuseSteps(entry *resultcache.Entry, steps pieces.Step
 		more.Bytes += e.notes.Bytes() - before
 		return e.reserve(more)
 	})
+}
+
+// evaluateParts evaluates consecutive steps in n parts of about equal length, or in fewer if these would be too short.
+func (e *rangeEvaluation) evaluateParts(ctx context.Context, steps pieces.Steps, n int) error {
+	n = min(n, steps.Count/pieces.MinSteps)
+	for i := range n {
+		if err := e.evaluateSteps(ctx, steps.Slice(steps.Count*i/n, steps.Count*(i+1)/n)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // evaluateSteps evaluates consecutive steps in as few pieces as fit. Between pieces, only the results stay in memory.

@@ -14,8 +14,9 @@ import (
 )
 
 const (
-	// graphQuery returns the histograms of series 0, and a value that each sample of another series changes.
-	graphQuery = `m{id="0"} or count_over_time(m[30m])`
+	// graphQuery returns the histograms of series 0, and a value that each sample of another series changes. PromQL
+	// adds a warning for sort.
+	graphQuery = `sort(m{id="0"} or count_over_time(m[30m]))`
 	graphStep  = 30 * time.Minute
 	graphRange = 30 * time.Hour
 )

@@ -19,17 +19,20 @@ func (n Note) Error() string { return n.Text }
 // Is lets package annotations distinguish infos from warnings.
 func (n Note) Is(target error) bool { return n.Info && target == annotations.PromQLInfo }
 
-// span is an inclusive range of step times.
-type span struct{ first, last int64 }
+// span is an inclusive range of step times, of which each step may cause a note.
+type span struct {
+	first, last int64
+	hasCause    bool // whether one of them is known to
+}
 
-// Notes holds each note of a result with the evaluations that caused it. The engine does not report which step
-// of an evaluation was the cause. Pieces must be added in time order.
+// Notes holds each note of a result with the steps that may cause it. The engine does not report which step of an
+// evaluation is the cause, so a part of an evaluation has the note only possibly. Pieces must be added in time order.
 type Notes map[Note][]span
 
 // Memory in bytes.
 const (
 	noteBytes = 128 // in the map, without its text
-	spanBytes = 32  // in a slice that is half empty
+	spanBytes = 48  // in a slice that is half empty
 )
 
 // NotesOf returns the annotations of one evaluation of a query.
@@ -37,7 +40,7 @@ func NotesOf(all annotations.Annotations, query string, piece Steps) Notes {
 	notes := Notes{}
 	warnings, infos := all.AsStrings(query, 0, 0)
 	for i, text := range slices.Concat(warnings, infos) {
-		notes.extend(Note{text, i >= len(warnings)}, span{piece.Start, piece.End()}, piece.Interval)
+		notes.extend(Note{text, i >= len(warnings)}, span{piece.Start, piece.End(), true}, piece.Interval)
 	}
 	return notes
 }
@@ -46,7 +49,8 @@ func NotesOf(all annotations.Annotations, query string, piece Steps) Notes {
 func (n Notes) Add(from Notes, piece Steps) {
 	for note, spans := range from {
 		for _, s := range spans {
-			s = span{max(s.first, piece.Start), min(s.last, piece.End())}
+			isWhole := piece.Start <= s.first && s.last <= piece.End()
+			s = span{max(s.first, piece.Start), min(s.last, piece.End()), s.hasCause && isWhole}
 			if s.first <= s.last {
 				n.extend(note, s, piece.Interval)
 			}
@@ -54,13 +58,29 @@ func (n Notes) Add(from Notes, piece Steps) {
 	}
 }
 
+// extend appends a span. It joins adjacent older spans, but keeps the newest apart, because a moving range keeps all
+// of that span the longest.
 func (n Notes) extend(note Note, s span, interval int64) {
 	spans := n[note]
-	if last := len(spans) - 1; last >= 0 && spans[last].last+interval == s.first {
-		spans[last].last = s.last
-		return
+	if i := len(spans) - 2; i >= 0 && spans[i].last+interval == spans[i+1].first {
+		spans[i].last = spans[i+1].last
+		spans[i].hasCause = spans[i].hasCause || spans[i+1].hasCause
+		spans = spans[:i+1]
 	}
 	n[note] = append(spans, s)
+}
+
+// Doubtful returns the steps that must be evaluated to find out whether the result has each note.
+func (n Notes) Doubtful(interval int64) (all []Steps) {
+	for _, spans := range n {
+		if slices.ContainsFunc(spans, func(s span) bool { return s.hasCause }) {
+			continue
+		}
+		for _, s := range spans {
+			all = append(all, Steps{s.first, interval, int((s.last-s.first)/interval) + 1})
+		}
+	}
+	return all
 }
 
 // Bytes returns the memory of the notes.

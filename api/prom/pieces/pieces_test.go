@@ -114,19 +114,28 @@ func TestExpressionsThatDependOnTheRangeAreNotSplit(t *testing.T) {
 	}
 }
 
-func TestANoteEndsWithTheStepsOfItsEvaluation(t *testing.T) {
-	steps := Steps{Interval: 10, Count: 12}
+func TestANoteIsCertainOnlyWithAWholeEvaluation(t *testing.T) {
+	steps := Steps{Interval: 10, Count: 14}
 	sorts := annotations.New().Add(annotations.NewSortInRangeQueryWarning(posrange.PositionRange{}))
 	all := Notes{}
 	for _, from := range []int{0, 2, 8} {
 		piece := steps.Slice(from, from+2)
 		all.Add(NotesOf(sorts, "sort(a)", piece), piece)
 	}
-	require.Equal(t, [][]span{{{0, 30}, {80, 90}}}, slices.Collect(maps.Values(all)))
-	for from, want := range map[int]int{3: 1, 4: 0, 6: 0, 7: 1, 10: 0} {
+	require.Equal(t, [][]span{{{0, 30, true}, {80, 90, true}}}, slices.Collect(maps.Values(all)))
+	for _, c := range []struct {
+		from, to, notes int
+		doubtful        []Steps
+	}{
+		{0, 4, 1, nil},
+		{1, 10, 1, nil},
+		{4, 8, 0, nil},
+		{2, 9, 1, []Steps{steps.Slice(2, 4), steps.Slice(8, 9)}},
+	} {
 		part := Notes{}
-		part.Add(all, steps.Slice(from, from+2))
-		require.Len(t, part, want, "from step %d", from)
+		part.Add(all, steps.Slice(c.from, c.to))
+		require.Len(t, part, c.notes, c)
+		require.Equal(t, c.doubtful, part.Doubtful(steps.Interval), c)
 	}
 }
 

@@ -72,6 +72,15 @@ func (e *Entry) Reusable(steps pieces.Steps, inputs []Input) []bool {
 	return valid
 }
 
+// Invalidate clears the result of Reusable for some parts of the steps.
+func Invalidate(valid []bool, steps pieces.Steps, parts []pieces.Steps) {
+	for _, part := range parts {
+		from := int((part.Start - steps.Start) / steps.Interval)
+		clear(valid[from : from+part.Count])
+	}
+	widenSingleSteps(valid)
+}
+
 // Best returns the first entry that has the most steps of a query, and the result of its Reusable method. It returns
 // nil if no step can be reused.
 func Best(entries []*Entry, steps pieces.Steps, inputs []Input) (best *Entry, valid []bool) {
