@@ -45,7 +45,8 @@ type scrapedBench struct {
 type scrapedCost struct {
 	name    string
 	cores   float64
-	rss     int64 // mean
+	anon    int64 // mean anonymous RSS
+	file    int64 // mean file RSS
 	disk    int64 // at the end
 	samples int64 // counted by queries, including the warm-up
 }
@@ -126,7 +127,9 @@ func (b *scrapedBench) measure(ctx context.Context) error {
 			return err
 		}
 		for i, s := range b.servers {
-			b.costs[i].rss += s.usage().RSS / readings
+			anon := s.anonymousRSS()
+			b.costs[i].anon += anon / readings
+			b.costs[i].file += (s.usage().RSS - anon) / readings
 		}
 	}
 	b.end = time.Now()
@@ -201,9 +204,9 @@ func reportScraped(to io.Writer, costs []scrapedCost, rate float64, scraped int6
 		failed = errors.New("the sender has no samples")
 	}
 	w := tabwriter.NewWriter(to, 0, 4, 2, ' ', 0)
-	fmt.Fprintln(w, "server, nodes\tcores\tCPU-s per M samples\tmean RSS\tdisk\tcounted back")
+	fmt.Fprintln(w, "server, nodes\tcores\tCPU-s per M samples\tanonymous RSS\tfile RSS\tdisk\tcounted back")
 	for _, c := range costs {
-		fmt.Fprintf(w, "%s\t%.3f\t%.1f\t%d MiB\t%d MiB\t%d\n", c.name, c.cores, c.cores/rate*1e6, c.rss>>20, c.disk>>20, c.samples)
+		fmt.Fprintf(w, "%s\t%.3f\t%.1f\t%d MiB\t%d MiB\t%d MiB\t%d\n", c.name, c.cores, c.cores/rate*1e6, c.anon>>20, c.file>>20, c.disk>>20, c.samples)
 		if c.samples != scraped {
 			failed = errors.Join(failed, fmt.Errorf("%s: Prometheus has %d samples, but queries count %d", c.name, scraped, c.samples))
 		}

@@ -277,6 +277,15 @@ func (s *server) usage() (sum fleet.Usage) {
 	return sum
 }
 
+// anonymousRSS ignores the processes that have exited.
+func (s *server) anonymousRSS() (sum int64) {
+	for _, pid := range s.pids {
+		bytes, _ := fleet.OwnMemoryOf(pid)
+		sum += bytes
+	}
+	return sum
+}
+
 // sum returns the sum of an instant query's values.
 func (s *server) sum(ctx context.Context, params url.Values) (int64, error) {
 	var body bytes.Buffer

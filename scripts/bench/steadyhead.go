@@ -155,7 +155,7 @@ func (r *headRun) restart(ctx context.Context) error {
 	progress("restarting")
 	r.compaction = time.Now().Add(r.slack + writesPhase + warmUpPhase + queriesPhase)
 	phases := map[*steadySystem]*steady.Phase{}
-	work, ctx := errgroup.WithContext(ctx)
+	var work errgroup.Group // the processes end with ctx
 	for _, n := range r.nodes {
 		phase := new(steady.Phase)
 		phases[n.steadySystem] = phase
