@@ -5,7 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
@@ -47,9 +46,7 @@ func TestTrimmingOnAFullBtrfsDiskKeepsTheChunks(t *testing.T) {
 func TestAChunkCopyThatACrashHasLeftIsRemoved(t *testing.T) {
 	b := newErasureBed(t)
 	b.scrape(0, leakedSeries)
-	began := time.Now()
 	b.nextWindow()
-	t.Log("the compaction took", time.Since(began))
 	blocks, err := BlocksIn(b.DB.Path(acme))
 	require.NoError(t, err)
 	scratch := filepath.Join(b.DB.Path(acme), blocks[0].ULID.String()+unfinishedSuffix)

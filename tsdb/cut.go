@@ -281,9 +281,7 @@ func (e *engine) compact(ctx context.Context, f func() error) error {
 	written, done := make(chan struct{}), make(chan struct{})
 	e.endTurn = sync.OnceFunc(func() { <-e.cfg.blockTurn; close(written) })
 	defer e.endTurn()
-	if !e.urgent.Load() { // while memory is short, writes get no margin for the compaction
-		defer blockdir.StartWriting(e.db.Head().NumSeries())()
-	}
+	defer blockdir.StartWriting(e.db.Head().NumSeries())()
 	go e.reads.limit(written, done, e.cfg.maxReadWait)
 	defer close(done)
 	return e.runCut(f)

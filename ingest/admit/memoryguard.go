@@ -29,7 +29,7 @@ import (
 // rest of the budget is headroom for garbage. The collector runs more often as that headroom
 // shrinks, which is the reason for the margins.
 //
-// Below 7/8 of the budget, the memory of background work does not count. Refusing writes would not end that work
+// Below 7/8 of the budget, the memory of background work starts no refusal. Refusing writes would not end that work
 // sooner, and a node whose series fit would refuse writes at every compaction.
 //
 // While it refuses requests, the guard triggers garbage collections, because an idle process would
@@ -49,7 +49,7 @@ type memoryGuard struct {
 	used             atomic.Int64
 	state            atomic.Int32
 	writeLimit       int64     // memory use from which all writes are refused
-	transientBytes   int64     // the most transient memory that the last garbage collection may have found
+	wasOverLimit     bool      // whether the current refusal has had a cause other than background work
 	wantsCollection  bool      // whether the Throttler waits for a garbage collection
 	collected        time.Time // when the garbage collector was last triggered
 	collectionTook   time.Duration
@@ -186,7 +186,7 @@ func (m *memoryGuard) compact(ctx context.Context) (freed int64) {
 		}
 		return sum
 	}
-	urgent := since != nil || m.used.Load() >= m.budget/8*6
+	urgent := since != nil || m.used.Load()-m.transient() >= m.budget/8*6
 	freed = repeat(func() int64 { return m.heads.CompactOutOfOrder(ctx, worthwhile, urgent) })
 	if since != nil && time.Since(*since) >= inOrderAfter {
 		freed += repeat(func() int64 { return m.heads.CompactInOrder(ctx, worthwhile) })
@@ -197,16 +197,21 @@ func (m *memoryGuard) compact(ctx context.Context) (freed int64) {
 // Check measures memory use and updates the guard's state.
 func (m *memoryGuard) Check(now time.Time) {
 	was := m.state.Load()
-	used := m.measure(now, was)
+	used := m.inUse(false)
+	keepsRefusing := was != memoryFree && m.stateFor(used, was) == was
+	if pause := now.Sub(m.collected); pause >= collectEvery && (keepsRefusing || m.wantsCollection && pause >= collectionShare*m.collectionTook) {
+		used = m.inUse(true)
+		m.collected, m.collectionTook = now, time.Since(now)
+	}
 	m.used.Store(used)
 	if m.clearCaches != nil && used >= m.budget/16*11 {
 		m.clearCaches()
 	}
-	lasting := m.lasting(used, was)
 	if m.tenants != nil {
-		m.writeLimit, m.wantsCollection = m.tenants.Update(lasting)
+		m.writeLimit, m.wantsCollection = m.tenants.Update(used)
 	}
-	is := m.stateFor(lasting, was)
+	is := m.stateFor(used, was)
+	m.wasOverLimit = is != memoryFree && (m.wasOverLimit || m.isOverLimit(used))
 	m.recordShortage(now, is)
 	if is == was {
 		return
@@ -221,47 +226,22 @@ func (m *memoryGuard) Check(now time.Time) {
 	m.logChange(was, is, used)
 }
 
-// measure returns the memory use. It first runs a garbage collection if a decision depends on it.
-func (m *memoryGuard) measure(now time.Time, was int32) int64 {
-	transient := m.transient()
-	used := m.inUse(false)
-	if transient > m.transientBytes || used < m.budget/2 {
-		m.transientBytes = transient
-	}
-	keepsRefusing := was != memoryFree && m.stateFor(m.lasting(used, was), was) == was
-	isOutdated := m.wantsCollection || transient < m.transientBytes
-	pause := now.Sub(m.collected)
-	if pause >= collectEvery && (keepsRefusing || (isOutdated && pause >= collectionShare*m.collectionTook)) {
-		used = m.inUse(true)
-		m.collected, m.collectionTook = now, time.Since(now)
-		m.transientBytes = max(transient, m.transient())
-	}
-	return used
-}
-
-// lasting returns the part of the memory use that counts for refusals.
-func (m *memoryGuard) lasting(used int64, was int32) int64 {
-	if was == memoryFull || used >= m.budget/8*7 {
-		return used
-	}
-	return used - min(m.transientBytes, m.budget/8, used)
-}
-
 // stateFor returns the state for the given memory use in bytes. Because of hysteresis, the result
 // depends on the previous state.
 func (m *memoryGuard) stateFor(used int64, was int32) int32 {
-	writeLimit := m.writeLimit
-	shareLimit := max(m.budget/8*7, writeLimit)
+	shareLimit := max(m.budget/8*7, m.writeLimit)
 	hysteresis := m.budget / 16 // how far memory use must fall below a threshold to lift its restriction
 	switch {
 	case used >= shareLimit || (was == memoryFull && used >= shareLimit-hysteresis):
 		return memoryFull
-	case used >= writeLimit || (was != memoryFree && used >= writeLimit-hysteresis):
+	case m.isOverLimit(used) || (m.wasOverLimit && used >= m.writeLimit-hysteresis):
 		return memoryTight
 	default:
 		return memoryFree
 	}
 }
+
+func (m *memoryGuard) isOverLimit(used int64) bool { return used-m.transient() >= m.writeLimit }
 
 func (m *memoryGuard) logChange(was, is int32, used int64) {
 	if is < was {

@@ -13,7 +13,7 @@ import (
 )
 
 // fakeHeads models a heap in which compacted samples count until the next garbage collection.
-type fakeHeads struct{ other, late, series, transient, garbage atomic.Int64 }
+type fakeHeads struct{ other, late, series, garbage atomic.Int64 }
 
 func (h *fakeHeads) CompactOutOfOrder(_ context.Context, worthwhile int64, urgent bool) int64 {
 	if h.late.Load() < worthwhile && !urgent {
@@ -36,13 +36,13 @@ func (h *fakeHeads) inUse(collect bool) int64 {
 	if collect {
 		h.garbage.Store(0)
 	}
-	return h.other.Load() + h.late.Load() + h.series.Load() + h.transient.Load() + h.garbage.Load()
+	return h.other.Load() + h.late.Load() + h.series.Load() + h.garbage.Load()
 }
 
 func withGuard(t *testing.T, test func(*testing.T, *memoryGuard, *fakeHeads)) {
 	synctest.Test(t, func(t *testing.T) {
 		h := &fakeHeads{}
-		m := newMemoryGuard(Config{MemoryBudget: 1600, MemoryInUse: h.inUse, Heads: h, TransientMemory: h.transient.Load}, slog.New(slog.DiscardHandler))
+		m := newMemoryGuard(Config{MemoryBudget: 1600, MemoryInUse: h.inUse, Heads: h}, slog.New(slog.DiscardHandler))
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		defer running.Wait()
@@ -65,44 +65,6 @@ func TestABacklogIsCompactedBeforeWritesAreRefused(t *testing.T) {
 		require.Zero(t, m.closed.Load())
 		require.EqualValues(t, 700, h.series.Load())
 	})
-}
-
-func TestAScheduledCompactionCausesNoRefusal(t *testing.T) {
-	withGuard(t, func(t *testing.T, m *memoryGuard, h *fakeHeads) {
-		h.series.Store(1199)
-		for range 100 {
-			h.transient.Store(200)
-			time.Sleep(time.Second)
-			h.garbage.Add(h.transient.Swap(0))
-			time.Sleep(3 * time.Second)
-		}
-		h.transient.Store(200)
-		time.Sleep(time.Hour)
-		require.Zero(t, m.closed.Load())
-		require.EqualValues(t, 1399, m.used.Load())
-	})
-}
-
-func TestACompactionHidesNoGrowth(t *testing.T) {
-	for name, c := range map[string]struct{ series, transient int64 }{
-		"the series alone are too many":   {1200, 100},
-		"the process is near its budget":  {1000, 400},
-		"the compaction has ended before": {1200, 0},
-	} {
-		withGuard(t, func(t *testing.T, m *memoryGuard, h *fakeHeads) {
-			h.series.Store(1000)
-			h.transient.Store(100)
-			time.Sleep(time.Minute)
-			h.transient.Store(c.transient)
-			h.series.Store(c.series)
-			time.Sleep(time.Second)
-			require.Error(t, m.RefusesWrites(), name)
-			h.series.Store(1000)
-			h.transient.Store(0)
-			time.Sleep(time.Second)
-			require.NoError(t, m.RefusesWrites(), name)
-		})
-	}
 }
 
 func TestInOrderHeadsAreCompactedAfterAMinuteOfRefusals(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 // collectedHeap is like Go's live heap: a block's buffers count from the next collection, until the one after their release.
 type collectedHeap struct {
 	series, late, buffers atomic.Int64
-	estimate              atomic.Int64 // like blockdir.WritingBytes
+	estimate              atomic.Int64 // the buffers at the last collection, like blockdir.WritingBytes
 	live                  atomic.Int64
 	inOrder               atomic.Int64 // number of compactions
 	turn                  chan struct{}
@@ -24,29 +24,26 @@ type collectedHeap struct {
 func (h *collectedHeap) inUse(collect bool) int64 {
 	if collect {
 		h.live.Store(h.series.Load() + h.late.Load() + h.buffers.Load())
+		h.estimate.Store(h.buffers.Load())
 	}
 	return h.live.Load()
 }
 
-// write writes a block. Like tsdb, it reports no estimate for an urgent one.
-func (h *collectedHeap) write(bytes int64, d time.Duration, urgent, collects bool) {
+// write writes a block, during which a collection may run.
+func (h *collectedHeap) write(bytes int64, d time.Duration, collects bool) {
 	h.turn <- struct{}{}
 	defer func() { <-h.turn }()
-	if !urgent {
-		h.estimate.Store(bytes)
-	}
 	h.buffers.Store(bytes)
 	h.inUse(collects)
 	time.Sleep(d)
 	h.buffers.Store(0)
-	h.estimate.Store(0)
 }
 
 func (h *collectedHeap) CompactOutOfOrder(_ context.Context, worthwhile int64, urgent bool) int64 {
 	if late := h.late.Load(); late == 0 || (late < worthwhile && !urgent) {
 		return 0
 	}
-	h.write(100, time.Second, true, true)
+	h.write(100, time.Second, true)
 	return h.late.Swap(0)
 }
 
@@ -73,9 +70,36 @@ func withCollectedHeap(t *testing.T, series, late int64, test func(*testing.T, *
 	})
 }
 
+func TestAScheduledCompactionCausesNoRefusal(t *testing.T) {
+	withCollectedHeap(t, 1199, 0, func(t *testing.T, m *memoryGuard, h *collectedHeap) {
+		for i := range 100 {
+			h.write(200, time.Duration(i)*time.Second, true)
+			time.Sleep(3 * time.Second)
+			h.inUse(i%2 == 0)
+		}
+		require.Zero(t, m.closed.Load())
+	})
+}
+
+func TestACompactionHidesNoGrowth(t *testing.T) {
+	for name, c := range map[string]struct{ series, buffers int64 }{
+		"the series alone are too many":  {1200, 100},
+		"the process is near its budget": {1000, 400},
+	} {
+		withCollectedHeap(t, 1000, 0, func(t *testing.T, m *memoryGuard, h *collectedHeap) {
+			h.series.Store(c.series)
+			h.write(c.buffers, time.Second, true)
+			require.Error(t, m.RefusesWrites(), name)
+			h.series.Store(1000)
+			time.Sleep(2 * collectEvery)
+			require.NoError(t, m.RefusesWrites(), name)
+		})
+	}
+}
+
 func TestABlockBetweenTwoChecksCausesNoRefusal(t *testing.T) {
 	withCollectedHeap(t, 1150, 0, func(t *testing.T, m *memoryGuard, h *collectedHeap) {
-		h.write(100, memoryTick/2, false, true)
+		h.write(100, memoryTick/2, true)
 		time.Sleep(50 * time.Second)
 		require.NoError(t, m.RefusesWrites())
 	})
@@ -83,8 +107,9 @@ func TestABlockBetweenTwoChecksCausesNoRefusal(t *testing.T) {
 
 func TestAScheduledCompactionStartsNoUrgentOne(t *testing.T) {
 	withCollectedHeap(t, 1150, 1, func(t *testing.T, m *memoryGuard, h *collectedHeap) {
-		h.write(100, 10*time.Second, false, true)
+		h.write(100, 10*time.Second, true)
 		time.Sleep(50 * time.Second)
+		require.EqualValues(t, 1, h.late.Load())
 		require.NoError(t, m.RefusesWrites())
 	})
 }
@@ -93,7 +118,7 @@ func TestANewBlockDoesNotEndARefusal(t *testing.T) {
 	withCollectedHeap(t, 1210, 0, func(t *testing.T, m *memoryGuard, h *collectedHeap) {
 		for range 20 {
 			require.Error(t, m.RefusesWrites())
-			h.write(150, time.Second, false, false)
+			h.write(150, time.Second, false)
 			time.Sleep(30 * time.Second)
 		}
 		require.Positive(t, h.inOrder.Load(), "ten minutes above the limit, in %d refusals", m.closed.Load())
@@ -104,7 +129,7 @@ func TestANewBlockDoesNotEndARefusal(t *testing.T) {
 func TestARefusalThatACompactionHasCausedEndsWithIt(t *testing.T) {
 	withCollectedHeap(t, 1190, 0, func(t *testing.T, m *memoryGuard, h *collectedHeap) {
 		require.NoError(t, m.RefusesWrites())
-		h.write(210, 10*time.Second, false, true)
+		h.write(210, 10*time.Second, true)
 		time.Sleep(50 * time.Second)
 		require.NoError(t, m.RefusesWrites())
 	})

@@ -1,8 +1,8 @@
 package blockdir
 
 import (
+	"runtime/metrics"
 	"sync"
-	"sync/atomic"
 )
 
 const (
@@ -13,16 +13,45 @@ const (
 	seriesBytes = 128
 )
 
-// writingBytes is global, like the heap.
-var writingBytes atomic.Int64
+// writing is global, like the heap.
+var writing writingMemory
+
+// writingMemory estimates the bytes that the writers of blocks use.
+type writingMemory struct {
+	mu          sync.Mutex
+	current     int64
+	collections uint64
+	peak        int64 // since the last garbage collection
+	collected   int64 // the peak before that collection
+}
+
+// add changes the current estimate, and returns the most that the last garbage collection may have found.
+func (m *writingMemory) add(bytes int64, collections uint64) int64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for range min(max(collections, m.collections)-m.collections, 2) {
+		m.collected, m.peak = m.peak, m.current
+	}
+	m.collections = max(m.collections, collections)
+	m.current += bytes
+	m.peak = max(m.peak, m.current)
+	return m.collected
+}
+
+func collections() uint64 {
+	s := []metrics.Sample{{Name: "/gc/cycles/total:gc-cycles"}}
+	metrics.Read(s)
+	return s[0].Value.Uint64()
+}
 
 // StartWriting records that a block of the given number of head series is being written, until end is called. end may
 // be called repeatedly.
 func StartWriting(headSeries uint64) (end func()) {
 	bytes := bufferBytes + seriesBytes*int64(headSeries)
-	writingBytes.Add(bytes)
-	return sync.OnceFunc(func() { writingBytes.Add(-bytes) })
+	writing.add(bytes, collections())
+	return sync.OnceFunc(func() { writing.add(-bytes, collections()) })
 }
 
-// WritingBytes estimates the memory that this process will free when the blocks that it is writing are complete.
-func WritingBytes() int64 { return writingBytes.Load() }
+// WritingBytes estimates the part of the live heap, as of the last garbage collection, that belongs to the writers of
+// blocks.
+func WritingBytes() int64 { return writing.add(0, collections()) }
