@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/common/model"
 
+	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/tsdb/deleted"
 )
 
@@ -29,7 +30,8 @@ func appendKept(out []Chunk, c Chunk, times tombstones.Intervals) ([]Chunk, erro
 
 // deletionsIn returns the records that the request must apply to blocks with the given time range.
 func (r request) deletionsIn(mint, maxt int64) deleted.Set {
-	isErased := func(record deleted.Record) bool { return record.ErasedInBucket }
+	isListed := r.span != coverage.Always // only a listing reopens an erasure for a new block
+	isErased := func(record deleted.Record) bool { return record.ErasedInBucket && isListed }
 	return r.Deleted.Overlapping(mint, maxt).ForTimes(r.period.Begin, r.period.End, isErased)
 }
 

@@ -167,7 +167,7 @@ func (p *Cleaner) reopenErasures(ctx context.Context) error {
 	st.WalkTenantsWithData(func(t *clusterpb.Tenant) {
 		for _, d := range t.GetDeletions().GetRecords() {
 			mayHaveSamples := func(b catalogue.Block) bool {
-				unfiltered := b.UploadedMs < d.GetFinalMs() || (b.Owner == 0 && !b.Compacted && !b.IsOfOtherCluster(listed.Cluster))
+				unfiltered := b.UploadedMs < d.GetFinalMs() || b.Owner == 0
 				return unfiltered && d.GetStartMs() < b.MaxTime && b.MinTime <= d.GetEndMs() && audit.Former.Find(b.Tenant, b.ID) == nil
 			}
 			if d.GetBucketErasedMs() != 0 && slices.ContainsFunc(listed.Of(t.GetId()), mayHaveSamples) {
