@@ -193,15 +193,13 @@ func (e *rangeEvaluation) addCachedNotes() bool {
 		return false
 	}
 	evaluated := pieces.NotesOf(e.annotations, e.text, e.steps)
-	added := false
 	for note := range e.notes {
 		if evaluated[note] == nil {
 			e.annotations.Add(note)
-			added = true
 		}
 	}
 	warnings, infos := e.annotations.CountWarningsAndInfo()
-	return !added || max(warnings, infos) <= maxAnnotations // one note with two positions in the query must not displace another
+	return max(warnings, infos) <= maxAnnotations || !e.notes.HasRepeats() // a repeated note must not displace another
 }
 
 // store caches the query's result, if the stamps alone determine it.
@@ -224,5 +222,8 @@ func (e *rangeEvaluation) store(c *cacheLookup, matrix promql.Matrix, v complete
 		}
 		matrix = e.joined.Finish()
 	}
-	results.Put(c.key, &resultcache.Entry{Steps: e.steps, Inputs: c.inputs, Result: matrix, ResultBytes: e.joined.Size().Bytes, Notes: e.notes})
+	results.Put(c.key, &resultcache.Entry{
+		Steps: e.steps, Lag: e.api.cfg.Now().UnixMilli() - e.steps.End(),
+		Inputs: c.inputs, Result: matrix, ResultBytes: e.joined.Size().Bytes, Notes: e.notes,
+	})
 }

@@ -55,17 +55,21 @@ func exceedsSize(err error) bool {
 // respondToRange evaluates a range query, if possible with the result cache and in pieces.
 func (e *evaluation) respondToRange(ctx context.Context, start, end time.Time, step time.Duration, header http.Header) (*response, error) {
 	steps, ok := pieces.StepsOf(start, end, step)
-	if !ok {
-		return e.respond(ctx, prepareRange(ctx, start, end, step))
-	}
-	e.pieceLength.obstacle = pieces.Obstacle(e.expr)
+	var obstacles []string
 	if e.stats != "" {
-		e.pieceLength.obstacle = strings.TrimSuffix("the stats parameter and "+e.pieceLength.obstacle, " and ")
+		obstacles = append(obstacles, "the stats parameter")
 	}
-	if e.pieceLength.obstacle != "" {
-		return e.respond(ctx, prepareRange(ctx, start, end, step))
+	if name := pieces.Obstacle(e.expr); name != "" {
+		obstacles = append(obstacles, name)
 	}
-	return (&rangeEvaluation{evaluation: e, steps: steps, end: end}).respond(ctx, header)
+	if !ok {
+		obstacles = append(obstacles, "its start, end or step")
+	}
+	if len(obstacles) == 0 {
+		return (&rangeEvaluation{evaluation: e, steps: steps, end: end}).respond(ctx, header)
+	}
+	e.pieceLength.obstacle = strings.Join(obstacles, " and ")
+	return e.respond(ctx, prepareRange(ctx, start, end, step))
 }
 
 // rangeWork describes how a range query was answered.
@@ -197,12 +201,17 @@ func (e *rangeEvaluation) evaluateSteps(ctx context.Context, steps pieces.Steps)
 func (e *rangeEvaluation) evaluatePiece(ctx context.Context, piece pieces.Steps) error {
 	kept := e.account.Charged()
 	reads := len(e.reads)
-	end := time.UnixMilli(piece.End() + piece.Interval - 1) // the completeness check covers the times between steps
+	first, last := piece.Start, piece.End()
+	if pieces.HasSeams(e.expr, piece) {
+		first = max(first-piece.Interval, e.steps.Start)
+		last += piece.Interval
+	}
+	end := time.UnixMilli(last + piece.Interval - 1) // the completeness check covers the times between steps
 	if end.After(e.end) {
 		end = e.end
 	}
 	e.bucket.lookups.Store(0) // each piece looks up the same series
-	pq, res, err := e.exec(ctx, prepareRange(ctx, time.UnixMilli(piece.Start), end, time.Duration(piece.Interval)*time.Millisecond))
+	pq, res, err := e.exec(ctx, prepareRange(ctx, time.UnixMilli(first), end, time.Duration(piece.Interval)*time.Millisecond))
 	e.mostSeries = max(e.mostSeries, e.selected.Swap(0))
 	if err != nil {
 		return err

@@ -3,6 +3,7 @@ package pieces
 import (
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/util/annotations"
@@ -17,7 +18,12 @@ type Note struct {
 func (n Note) Error() string { return n.Text }
 
 // Is lets package annotations distinguish infos from warnings.
-func (n Note) Is(target error) bool { return n.Info && target == annotations.PromQLInfo }
+func (n Note) Is(target error) bool {
+	if n.Info {
+		return target == annotations.PromQLInfo
+	}
+	return target == annotations.PromQLWarning
+}
 
 // span is an inclusive range of step times, of which each step may cause a note.
 type span struct {
@@ -81,6 +87,15 @@ func (n Notes) Doubtful(interval int64) (all []Steps) {
 		}
 	}
 	return all
+}
+
+// HasRepeats reports whether two notes differ only in their position in the query. One evaluation keeps one of them.
+func (n Notes) HasRepeats() bool {
+	texts := map[string]bool{}
+	for note := range n {
+		texts[strings.TrimRight(note.Text, "(0123456789:)")] = true
+	}
+	return len(texts) < len(n)
 }
 
 // Bytes returns the memory of the notes.

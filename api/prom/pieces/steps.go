@@ -84,6 +84,18 @@ func obstacleIn(node parser.Node) string {
 	return ""
 }
 
+// HasSeams reports whether a subquery has steps between the ranges of two consecutive steps of the query. They change
+// no value, but can cause notes, and the engine evaluates them only between the steps of one piece.
+func HasSeams(expr parser.Expr, steps Steps) (found bool) {
+	parser.Inspect(expr, func(node parser.Node, _ []parser.Node) error {
+		if subquery, ok := node.(*parser.SubqueryExpr); ok && subquery.Range.Milliseconds() < steps.Interval {
+			found = true
+		}
+		return nil
+	})
+	return found
+}
+
 // Reach is an inclusive range of the timestamps that a step reads, in milliseconds after the step's time.
 type Reach struct{ From, To int64 }
 

@@ -31,8 +31,6 @@ const (
 	itemBytes = 768
 	// maxRanges limits the entries of a key. Dashboards that compare days send one expression for several ranges.
 	maxRanges = 16
-	// A new entry replaces an entry of its key if it lacks at most 1/lostShare of that entry's steps, as after a refresh.
-	lostShare = 32
 )
 
 // Cache holds entries within a memory limit. It evicts the oldest entry of the tenant that has the most bytes. Each
@@ -90,9 +88,9 @@ func (c *Cache) Put(key Key, e *Entry) {
 	key.Expression = strings.Clone(key.Expression) // it may be a substring of a large request
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.removeFunc(key, func(old *Entry) bool { return old.Steps.Count-old.Steps.Overlap(e.Steps) <= old.Steps.Count/lostShare })
+	c.removeFunc(key, e.replaces)
 	if ranges := c.items[key]; len(ranges) == maxRanges {
-		c.remove(ranges[maxRanges-1])
+		c.remove(mostCovered(ranges, e))
 	}
 	if c.tenants[key.Tenant] == nil {
 		c.tenants[key.Tenant] = &tenantItems{}
@@ -111,6 +109,18 @@ func (c *Cache) Put(key Key, e *Entry) {
 		c.remove(largest.byAge.Back())
 		c.stats.Evictions++
 	}
+}
+
+// mostCovered returns the element of whose steps e has the largest share, or else the oldest.
+func mostCovered(ranges []*list.Element, e *Entry) (found *list.Element) {
+	most := 0.0
+	for _, element := range ranges {
+		steps := element.Value.(item).entry.Steps
+		if share := float64(steps.Overlap(e.Steps)) / float64(steps.Count); share >= most {
+			found, most = element, share
+		}
+	}
+	return found
 }
 
 // Delete removes an entry of a key, if it is still there.

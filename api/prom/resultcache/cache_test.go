@@ -63,6 +63,8 @@ func TestALargeTenantEvictsOnlyItsOwnEntries(t *testing.T) {
 	require.Greater(t, c.Stats().Evictions, int64(900))
 }
 
+const minute = 60_000
+
 func TestAKeyKeepsOneEntryForEachRange(t *testing.T) {
 	const day = 1440
 	for name, ranges := range map[string][][2]int{ // the first step and the number of steps
@@ -74,22 +76,30 @@ func TestAKeyKeepsOneEntryForEachRange(t *testing.T) {
 		c := New(1 << 20)
 		for refresh := range 100 {
 			for _, r := range ranges {
-				steps := pieces.Steps{Start: int64(r[0] + refresh), Interval: 1, Count: r[1]}
+				steps := pieces.Steps{Start: int64(r[0]+refresh) * minute, Interval: minute, Count: r[1]}
 				_, valid := Best(c.Get(Key{}), steps, nil)
 				if refresh > 0 {
 					require.GreaterOrEqual(t, countTrue(valid), steps.Count-pieces.MinSteps, name)
 				}
-				c.Put(Key{}, &Entry{Steps: steps})
+				c.Put(Key{}, &Entry{Steps: steps, Lag: int64(refresh)*minute - steps.End()})
 			}
 			require.LessOrEqual(t, len(c.Get(Key{})), len(ranges), name)
 		}
 	}
 }
 
+func TestARareRefreshReplacesItsPredecessor(t *testing.T) {
+	c := New(1 << 20)
+	for hour := range int64(10) {
+		c.Put(Key{}, &Entry{Steps: pieces.Steps{Start: hour * 60 * minute, Interval: minute, Count: 181}, Lag: hour % 2 * 50_000})
+		require.Len(t, c.Get(Key{}), 1)
+	}
+}
+
 func TestTheRangesOfAKeyAreLimited(t *testing.T) {
 	c := New(1 << 20)
 	for i := range int64(100) {
-		c.Put(Key{}, &Entry{Steps: pieces.Steps{Start: 10 * i, Interval: 1, Count: 10}})
+		c.Put(Key{}, &Entry{Steps: pieces.Steps{Start: 10 * i, Interval: 1, Count: 10}, Lag: -i * minute})
 	}
 	entries := c.Get(Key{})
 	require.Len(t, entries, maxRanges)

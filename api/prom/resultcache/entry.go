@@ -34,10 +34,25 @@ func NewInput(reach pieces.Reach, stamps []tsdb.Stamp) Input {
 // Entry is a cached result. It must not be modified once it is in a cache.
 type Entry struct {
 	Steps       pieces.Steps
+	Lag         int64   // milliseconds from the last step to the time of the query
 	Inputs      []Input // the same reaches for every entry of a key
 	Result      promql.Matrix
 	ResultBytes int64
 	Notes       pieces.Notes
+}
+
+// replaces reports whether an older entry of the same key is no longer needed, because e has almost all its steps, or
+// has the same range relative to the present.
+func (e *Entry) replaces(old *Entry) bool {
+	const (
+		lostShare = 32
+		jitterMs  = 10_000 // a query may wait in the browser or in the node
+	)
+	if old.Steps.Count-old.Steps.Overlap(e.Steps) <= old.Steps.Count/lostShare {
+		return true
+	}
+	isAsLong := max(e.Steps.Count-old.Steps.Count, old.Steps.Count-e.Steps.Count) <= 1
+	return isAsLong && max(e.Lag-old.Lag, old.Lag-e.Lag) < e.Steps.Interval+jitterMs
 }
 
 // Reusable reports for each step of a query with the same key whether the entry has its current value. The other steps
