@@ -87,7 +87,7 @@ func (n *singleNode) tenantDir() (string, error) {
 }
 
 func newPrometheusNode(ctx context.Context, o options) *singleNode {
-	n := &singleNode{steadySystem: newSteadySystem(ctx, "Prometheus"), compactions: regexp.MustCompile(`(?m)^prometheus_tsdb_checkpoint_creations_total [1-9]`)}
+	n := &singleNode{steadySystem: newSteadySystem(ctx, "Prometheus"), compactions: regexp.MustCompile(`(?m)^prometheus_tsdb_head_truncations_total [1-9]`)}
 	n.start = func(ctx context.Context, block time.Duration) error {
 		err := n.startPrometheusWith(ctx, o, "storage: {tsdb: {out_of_order_time_window: 2h}}\n", fmt.Sprintf("--storage.tsdb.min-block-duration=%dms", block.Milliseconds()))
 		n.metricsURL = n.url + "/metrics"
