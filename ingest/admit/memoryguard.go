@@ -33,7 +33,8 @@ import (
 // sooner, and a node whose series fit would refuse writes at every compaction.
 //
 // While it refuses requests, the guard triggers garbage collections, because an idle process would
-// not run any. Each restriction is lifted a sixteenth of the budget below its threshold.
+// not run any. Each restriction is lifted a sixteenth of the budget below its threshold. Writes are also
+// accepted again after refusalHold just below theirs, because a node whose series fit may never use less.
 type memoryGuard struct {
 	budget      int64 // memory budget in bytes; 0 means no limit
 	inUse       func(collect bool) int64
@@ -49,7 +50,7 @@ type memoryGuard struct {
 	used             atomic.Int64
 	state            atomic.Int32
 	writeLimit       int64     // memory use from which all writes are refused
-	wasOverLimit     bool      // whether the current refusal has had a cause other than background work
+	overLimitAt      time.Time // when memory use, without background work, was last at writeLimit
 	wantsCollection  bool      // whether the Throttler waits for a garbage collection
 	collected        time.Time // when the garbage collector was last triggered
 	collectionTook   time.Duration
@@ -67,6 +68,8 @@ const (
 	// collectEvery is the minimum interval between forced garbage collections, which limits their
 	// cost.
 	collectEvery = 2 * time.Second
+	// refusalHold covers two forced garbage collections, which confirm that a peak has ended.
+	refusalHold = 5 * time.Second
 	// collectionShare limits them to this fraction of the time while some tenants are still served.
 	collectionShare = 20
 	// compactPause is the pause between two rounds of compactions. It is longer than memoryTick, so that
@@ -198,7 +201,7 @@ func (m *memoryGuard) compact(ctx context.Context) (freed int64) {
 func (m *memoryGuard) Check(now time.Time) {
 	was := m.state.Load()
 	used := m.inUse(false)
-	keepsRefusing := was != memoryFree && m.stateFor(used, was) == was
+	keepsRefusing := was != memoryFree && m.stateFor(now, used, was) == was
 	if pause := now.Sub(m.collected); pause >= collectEvery && (keepsRefusing || m.wantsCollection && pause >= collectionShare*m.collectionTook) {
 		used = m.inUse(true)
 		m.collected, m.collectionTook = now, time.Since(now)
@@ -210,8 +213,10 @@ func (m *memoryGuard) Check(now time.Time) {
 	if m.tenants != nil {
 		m.writeLimit, m.wantsCollection = m.tenants.Update(used)
 	}
-	is := m.stateFor(used, was)
-	m.wasOverLimit = is != memoryFree && (m.wasOverLimit || m.isOverLimit(used))
+	if used-m.transient() >= m.writeLimit {
+		m.overLimitAt = now
+	}
+	is := m.stateFor(now, used, was)
 	m.recordShortage(now, is)
 	if is == was {
 		return
@@ -228,20 +233,20 @@ func (m *memoryGuard) Check(now time.Time) {
 
 // stateFor returns the state for the given memory use in bytes. Because of hysteresis, the result
 // depends on the previous state.
-func (m *memoryGuard) stateFor(used int64, was int32) int32 {
+func (m *memoryGuard) stateFor(now time.Time, used int64, was int32) int32 {
+	lasting := used - m.transient()
+	holds := was != memoryFree && now.Sub(m.overLimitAt) < refusalHold
 	shareLimit := max(m.budget/8*7, m.writeLimit)
 	hysteresis := m.budget / 16 // how far memory use must fall below a threshold to lift its restriction
 	switch {
-	case used >= shareLimit || (was == memoryFull && used >= shareLimit-hysteresis):
+	case used >= shareLimit || (was == memoryFull && lasting >= shareLimit-hysteresis):
 		return memoryFull
-	case m.isOverLimit(used) || (m.wasOverLimit && used >= m.writeLimit-hysteresis):
+	case lasting >= m.writeLimit || (holds && lasting >= m.writeLimit-hysteresis):
 		return memoryTight
 	default:
 		return memoryFree
 	}
 }
-
-func (m *memoryGuard) isOverLimit(used int64) bool { return used-m.transient() >= m.writeLimit }
 
 func (m *memoryGuard) logChange(was, is int32, used int64) {
 	if is < was {

@@ -97,6 +97,22 @@ func TestACompactionHidesNoGrowth(t *testing.T) {
 	}
 }
 
+func TestARefusalEndsWithItsPeakOnANodeThatJustFits(t *testing.T) {
+	withCollectedHeap(t, 1190, 0, func(t *testing.T, m *memoryGuard, h *collectedHeap) {
+		h.series.Add(50) // such as a WAL replay or a query
+		h.inUse(true)
+		time.Sleep(time.Second)
+		h.series.Add(-50)
+		time.Sleep(refusalHold - time.Second)
+		require.Error(t, m.RefusesWrites())
+		time.Sleep(2 * collectEvery)
+		require.NoError(t, m.RefusesWrites())
+		time.Sleep(time.Hour)
+		require.Zero(t, h.inOrder.Load())
+		require.EqualValues(t, 1, m.closed.Load())
+	})
+}
+
 func TestABlockBetweenTwoChecksCausesNoRefusal(t *testing.T) {
 	withCollectedHeap(t, 1150, 0, func(t *testing.T, m *memoryGuard, h *collectedHeap) {
 		h.write(100, memoryTick/2, true)
