@@ -270,10 +270,10 @@ func (r *headRun) countSamples(ctx context.Context) error {
 			continue
 		}
 		var counted int64
-		for _, name := range steady.Names() {
-			n, err := s.sum(ctx, url.Values{"query": {fmt.Sprintf("sum(count_over_time(%s[%ds]))", name, int(time.Since(r.first).Seconds())+60)}})
+		for _, selector := range steady.Selectors() {
+			n, err := s.sum(ctx, url.Values{"query": {fmt.Sprintf("sum(count_over_time(%s[%ds]))", selector, int(time.Since(r.first).Seconds())+60)}})
 			if err != nil {
-				return fmt.Errorf("%s: count %s: %w", s.receiver.Name, name, err)
+				return fmt.Errorf("%s: count %s: %w", s.receiver.Name, selector, err)
 			}
 			counted += n
 		}

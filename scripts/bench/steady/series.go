@@ -62,19 +62,20 @@ func (t *target) seriesLabels(i int) labels.Labels {
 	return labels.FromStrings(append(own, "cluster", "prod-eu-1", "env", "production", "instance", instanceOf(t.number), "job", job)...)
 }
 
-// Names returns the names of all metrics.
-func Names() (names []string) {
+// Selectors returns selectors that divide all series into small parts.
+func Selectors() (selectors []string) {
 	seen := map[string]bool{}
 	for _, t := range []target{{number: 0}, {number: 4}} {
 		for i := range targetSeries {
-			name := t.seriesLabels(i).Get(labels.MetricName)
-			if !seen[name] {
-				seen[name] = true
-				names = append(names, name)
+			ls := t.seriesLabels(i)
+			selector := fmt.Sprintf("%s{mode=%q}", ls.Get(labels.MetricName), ls.Get("mode"))
+			if !seen[selector] {
+				seen[selector] = true
+				selectors = append(selectors, selector)
 			}
 		}
 	}
-	return names
+	return selectors
 }
 
 // setGeneration encodes the labels of all series.
