@@ -1,5 +1,5 @@
 // Package large takes one tenant of a million series through every maintenance operation, on three
-// nodes with a bucket and the minimum memory of the sizing table, while its sender keeps writing.
+// nodes with a bucket and 4 GB each, while its sender keeps writing.
 //
 // Short blocks keep the run short, and incompressible values still give them chunk files above
 // 64 MiB. Steps wait for conditions, so a busy machine prolongs the run, as long as the nodes keep up
@@ -31,7 +31,7 @@ import (
 const FullSize = 1_000_000
 
 const (
-	machineBytes = 4_000_000_000        // the row's minimum memory
+	machineBytes = 4_000_000_000        // the row's minimum memory, and room for a query of all series
 	budgetBytes  = machineBytes / 5 * 4 // the default budget on such a machine
 
 	tenant          = "large"
