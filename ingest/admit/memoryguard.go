@@ -29,7 +29,7 @@ import (
 // rest of the budget is headroom for garbage. The collector runs more often as that headroom
 // shrinks, which is the reason for the margins.
 //
-// Below 7/8 of the budget, the memory of background work starts no refusal. Refusing writes would not end that work
+// Within the budget, the memory of background work causes no refusal. Refusing writes would not end that work
 // sooner, and a node whose series fit would refuse writes at every compaction.
 //
 // While it refuses requests, the guard triggers garbage collections, because an idle process would
@@ -189,7 +189,7 @@ func (m *memoryGuard) compact(ctx context.Context) (freed int64) {
 		}
 		return sum
 	}
-	urgent := since != nil || m.used.Load()-m.transient() >= m.budget/8*6
+	urgent := since != nil || m.lasting(m.used.Load()) >= m.budget/8*6
 	freed = repeat(func() int64 { return m.heads.CompactOutOfOrder(ctx, worthwhile, urgent) })
 	if since != nil && time.Since(*since) >= inOrderAfter {
 		freed += repeat(func() int64 { return m.heads.CompactInOrder(ctx, worthwhile) })
@@ -213,7 +213,7 @@ func (m *memoryGuard) Check(now time.Time) {
 	if m.tenants != nil {
 		m.writeLimit, m.wantsCollection = m.tenants.Update(used)
 	}
-	if used-m.transient() >= m.writeLimit {
+	if m.lasting(used) >= m.writeLimit {
 		m.overLimitAt = now
 	}
 	is := m.stateFor(now, used, was)
@@ -231,15 +231,23 @@ func (m *memoryGuard) Check(now time.Time) {
 	m.logChange(was, is, used)
 }
 
+// lasting returns the part of the memory use that counts for refusals.
+func (m *memoryGuard) lasting(used int64) int64 {
+	if used >= m.budget {
+		return used
+	}
+	return used - min(m.transient(), m.budget/4)
+}
+
 // stateFor returns the state for the given memory use in bytes. Because of hysteresis, the result
 // depends on the previous state.
 func (m *memoryGuard) stateFor(now time.Time, used int64, was int32) int32 {
-	lasting := used - m.transient()
+	lasting := m.lasting(used)
 	holds := was != memoryFree && now.Sub(m.overLimitAt) < refusalHold
 	shareLimit := max(m.budget/8*7, m.writeLimit)
 	hysteresis := m.budget / 16 // how far memory use must fall below a threshold to lift its restriction
 	switch {
-	case used >= shareLimit || (was == memoryFull && lasting >= shareLimit-hysteresis):
+	case lasting >= shareLimit || (was == memoryFull && lasting >= shareLimit-hysteresis):
 		return memoryFull
 	case lasting >= m.writeLimit || (holds && lasting >= m.writeLimit-hysteresis):
 		return memoryTight

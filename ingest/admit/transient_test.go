@@ -73,7 +73,7 @@ func withCollectedHeap(t *testing.T, series, late int64, test func(*testing.T, *
 func TestAScheduledCompactionCausesNoRefusal(t *testing.T) {
 	withCollectedHeap(t, 1199, 0, func(t *testing.T, m *memoryGuard, h *collectedHeap) {
 		for i := range 100 {
-			h.write(200, time.Duration(i)*time.Second, true)
+			h.write(400, time.Duration(i)*time.Second, true)
 			time.Sleep(3 * time.Second)
 			h.inUse(i%2 == 0)
 		}
@@ -81,10 +81,32 @@ func TestAScheduledCompactionCausesNoRefusal(t *testing.T) {
 	})
 }
 
+// sharedLimit is a Throttler with a fixed limit.
+type sharedLimit struct {
+	Throttler
+	limit int64
+}
+
+func (s sharedLimit) Update(int64) (int64, bool) { return s.limit, false }
+
+func (sharedLimit) RefusesAll() bool { return false }
+
+func TestACompactionOfANoisyTenantRefusesNoOther(t *testing.T) {
+	h := &collectedHeap{}
+	h.series.Store(1260)
+	h.buffers.Store(160)
+	h.inUse(true)
+	cfg := Config{MemoryBudget: 1600, MemoryInUse: h.inUse, TransientMemory: h.estimate.Load, Tenants: sharedLimit{limit: 1400}}
+	m := newMemoryGuard(cfg, slog.New(slog.DiscardHandler))
+	m.Check(time.Now())
+	require.NoError(t, m.RefusesWrites())
+	require.NoError(t, m.RefusesShares())
+}
+
 func TestACompactionHidesNoGrowth(t *testing.T) {
 	for name, c := range map[string]struct{ series, buffers int64 }{
-		"the series alone are too many":  {1200, 100},
-		"the process is near its budget": {1000, 400},
+		"the series alone are too many":   {1200, 100},
+		"the process has used its budget": {1190, 410},
 	} {
 		withCollectedHeap(t, 1000, 0, func(t *testing.T, m *memoryGuard, h *collectedHeap) {
 			h.series.Store(c.series)
@@ -145,7 +167,7 @@ func TestANewBlockDoesNotEndARefusal(t *testing.T) {
 func TestARefusalThatACompactionHasCausedEndsWithIt(t *testing.T) {
 	withCollectedHeap(t, 1190, 0, func(t *testing.T, m *memoryGuard, h *collectedHeap) {
 		require.NoError(t, m.RefusesWrites())
-		h.write(210, 10*time.Second, true)
+		h.write(410, 10*time.Second, true)
 		time.Sleep(50 * time.Second)
 		require.NoError(t, m.RefusesWrites())
 	})
