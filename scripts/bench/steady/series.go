@@ -5,6 +5,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -34,7 +35,7 @@ func instanceOf(target int) string { return fmt.Sprintf("10.20.%d.%d:9100", targ
 
 // seriesLabels returns the labels of the target's series i.
 func (t *target) seriesLabels(i int) labels.Labels {
-	name := func(format string, n int) []string { return []string{labels.MetricName, fmt.Sprintf(format, n)} }
+	name := func(format string, n int) []string { return []string{model.MetricNameLabel, fmt.Sprintf(format, n)} }
 	job := "node-exporter"
 	var own []string
 	switch {
@@ -47,7 +48,7 @@ func (t *target) seriesLabels(i int) labels.Labels {
 			"pod", fmt.Sprintf("%s-%016x", service, pod), "image", "images/"+service+":v1.24.3",
 			"id", fmt.Sprintf("/kubepods/burstable/pod%016x%016x", scramble(pod), pod))
 	case i < 64:
-		own = []string{labels.MetricName, "node_cpu_seconds_total", "cpu", fmt.Sprint(i / 8), "mode", cpuModes[i%8]}
+		own = []string{model.MetricNameLabel, "node_cpu_seconds_total", "cpu", fmt.Sprint(i / 8), "mode", cpuModes[i%8]}
 	case i < 128:
 		own = append(name("node_disk_operation_%d_total", i%16), "device", fmt.Sprintf("nvme%dn1", (i-64)/16))
 	case i < 256:
@@ -68,7 +69,7 @@ func Selectors() (selectors []string) {
 	for _, t := range []target{{number: 0}, {number: 4}} {
 		for i := range targetSeries {
 			ls := t.seriesLabels(i)
-			selector := fmt.Sprintf("%s{mode=%q}", ls.Get(labels.MetricName), ls.Get("mode"))
+			selector := fmt.Sprintf("%s{mode=%q}", ls.Get(model.MetricNameLabel), ls.Get("mode"))
 			if !seen[selector] {
 				seen[selector] = true
 				selectors = append(selectors, selector)
