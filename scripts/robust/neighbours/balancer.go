@@ -86,7 +86,8 @@ func (b *balancer) restart(ctx context.Context, n *fleet.Node) error {
 	return n.AwaitReady(ctx)
 }
 
-// send retries a request after 503 until it is acknowledged, and records each attempt.
+// send retries a request until it is acknowledged, and records each attempt. Like Prometheus, it retries after 503 and
+// after a transport error, which a refusal becomes if the node closes the connection before the body is sent.
 func (b *balancer) send(ctx context.Context, req request, attempts *observations) error {
 	raw, err := (&prompb.WriteRequest{Timeseries: req.series}).Marshal()
 	if err != nil {
@@ -104,7 +105,8 @@ func (b *balancer) send(ctx context.Context, req request, attempts *observations
 		}
 		err := fmt.Errorf("tenant %s got %d from %s: %.200q", req.tenant, status, n.Name, text)
 		attempts.add(began, err)
-		if status != http.StatusServiceUnavailable || fleet.Rest(ctx, 2*time.Second) != nil {
+		mayRetry := status == http.StatusServiceUnavailable || status == 0
+		if !mayRetry || fleet.Rest(ctx, 2*time.Second) != nil {
 			return err
 		}
 	}
