@@ -187,7 +187,7 @@ func (e *rangeEvaluation) assembleWithNotes(ctx context.Context, c *cacheLookup)
 }
 
 // addCachedNotes adds the notes of the reused steps to the annotations of the evaluated steps. It returns false if the
-// notes could then differ from those of an uncached response.
+// notes could then differ from the notes of an uncached response.
 func (e *rangeEvaluation) addCachedNotes() bool {
 	if pieces.DescribeRange(e.annotations, e.expr) || len(e.notes.Doubtful(e.steps.Interval)) > 0 {
 		return false

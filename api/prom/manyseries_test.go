@@ -24,7 +24,7 @@ import (
 
 const (
 	crowdSeries = 4000
-	// crowdBudget has the proportion of the sizing table: 3.2 GB for a million series.
+	// crowdBudget has the proportion of make robust ONLY=large: 3.2 GB for a million series.
 	crowdBudget = 3200 * crowdSeries
 )
 

@@ -34,7 +34,7 @@ import (
 //
 // While it refuses requests, the guard triggers garbage collections, because an idle process would
 // not run any. Each restriction is lifted a sixteenth of the budget below its threshold. Writes are also
-// accepted again after refusalHold just below theirs, because a node whose series fit may never use less.
+// accepted again after refusalHold below their limit, because a node whose series fit may never use less.
 type memoryGuard struct {
 	budget      int64 // memory budget in bytes; 0 means no limit
 	inUse       func(collect bool) int64

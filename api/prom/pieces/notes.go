@@ -28,7 +28,7 @@ func (n Note) Is(target error) bool {
 // span is an inclusive range of step times, of which each step may cause a note.
 type span struct {
 	first, last int64
-	hasCause    bool // whether one of them is known to
+	hasCause    bool // whether one of these steps is known to cause the note
 }
 
 // Notes holds each note of a result with the steps that may cause it. The engine does not report which step of an
