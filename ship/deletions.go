@@ -23,6 +23,19 @@ type Deletion struct {
 	Final          uint64      `json:"final"`
 	NodesErasedMs  int64       `json:"nodes_erased_ms"`
 	BucketErasedMs int64       `json:"bucket_erased_ms"`
+	// KeepMs is set for an expiry, which is a step of series_retention.
+	KeepMs int64 `json:"keep_ms,omitzero"`
+}
+
+// IsExpiry reports whether the deletion is a step of series_retention.
+func (d Deletion) IsExpiry() bool { return d.KeepMs != 0 }
+
+// LossID identifies the deletion in the records of imported blocks that it has filtered. The steps of a rule share it.
+func (d Deletion) LossID() uint64 {
+	if d.IsExpiry() {
+		return hashJSON(d.Selectors, d.KeepMs)
+	}
+	return d.ID
 }
 
 // isFinalFor reports whether the deletion is final, and overlaps a block's time.
@@ -54,15 +67,44 @@ type Deletions []Deletion
 // DeletionsOf returns a tenant's deletions, including the pending ones.
 func DeletionsOf(t *clusterpb.Tenant) (all Deletions) {
 	for _, d := range t.GetDeletions().GetRecords() {
-		selectors := make([][]Matcher, len(d.GetSelectors()))
-		for i, s := range d.GetSelectors() {
-			for _, m := range s.GetMatchers() {
-				selectors[i] = append(selectors[i], Matcher{labels.MatchType(m.GetType()), m.GetName(), m.GetValue()})
-			}
-		}
-		all = append(all, Deletion{d.GetId(), selectors, d.GetStartMs(), d.GetEndMs(), d.GetFinal(), d.GetNodesErasedMs(), d.GetBucketErasedMs()})
+		all = append(all, Deletion{
+			ID: d.GetId(), Selectors: matchersOf(d.GetSelectors()), StartMs: d.GetStartMs(), EndMs: d.GetEndMs(), Final: d.GetFinal(),
+			NodesErasedMs: d.GetNodesErasedMs(), BucketErasedMs: d.GetBucketErasedMs(), KeepMs: d.GetKeepMs(),
+		})
 	}
 	return all
+}
+
+// ExpiringOf returns a deletion without an ID for each rule of a tenant's series_retention. It selects the samples that
+// are older than the rule's keep at a time in Unix milliseconds.
+func ExpiringOf(t *clusterpb.Tenant, now int64) (all Deletions) {
+	for _, r := range state.ExpiryRules(t.GetSpec().GetSeriesRetention()) {
+		all = append(all, Deletion{Selectors: matchersOf(r.Selectors), StartMs: state.DeletionStart, EndMs: now - r.KeepMs, KeepMs: r.KeepMs})
+	}
+	return all
+}
+
+func matchersOf(all []*clusterpb.SeriesSelector) [][]Matcher {
+	selectors := make([][]Matcher, len(all))
+	for i, s := range all {
+		for _, m := range s.GetMatchers() {
+			selectors[i] = append(selectors[i], Matcher{labels.MatchType(m.GetType()), m.GetName(), m.GetValue()})
+		}
+	}
+	return selectors
+}
+
+// find returns the deletion with an ID, or the zero value.
+func (all Deletions) find(id uint64) Deletion {
+	if i := slices.IndexFunc(all, func(d Deletion) bool { return d.ID == id }); i >= 0 {
+		return all[i]
+	}
+	return Deletion{}
+}
+
+// AreExpiries reports whether all the IDs belong to expiries.
+func (all Deletions) AreExpiries(ids []uint64) bool {
+	return !slices.ContainsFunc(ids, func(id uint64) bool { return !all.find(id).IsExpiry() })
 }
 
 // LastFinal returns the highest revision at which one of the deletions became final, or 0.
@@ -81,20 +123,21 @@ func (all Deletions) HasSameFinal(other Deletions) bool {
 	return slices.EqualFunc(a, b, func(x, y Deletion) bool { return x.ID == y.ID && x.Final == y.Final })
 }
 
-// mayRemainIn reports whether a block may have samples of a final deletion.
+// mayRemainIn reports whether a block may have samples of an operator's final deletion, which must never return.
 func (all Deletions) mayRemainIn(b *catalogue.Block) bool {
-	return slices.ContainsFunc(all, func(d Deletion) bool { return d.isFinalFor(b) && d.BucketErasedMs == 0 })
+	return slices.ContainsFunc(all, func(d Deletion) bool { return d.isFinalFor(b) && d.BucketErasedMs == 0 && !d.IsExpiry() })
 }
 
 // Final compiles the deletions that cannot be undone.
 func (all Deletions) Final() (deleted.Set, error) {
-	return slices.DeleteFunc(slices.Clone(all), func(d Deletion) bool { return d.Final == 0 }).compile()
+	return slices.DeleteFunc(slices.Clone(all), func(d Deletion) bool { return d.Final == 0 }).Compile()
 }
 
-func (all Deletions) compile() (set deleted.Set, _ error) {
+// Compile compiles all deletions.
+func (all Deletions) Compile() (set deleted.Set, _ error) {
 	for _, d := range all {
 		for i := range d.Selectors {
-			r := deleted.Record{ID: d.ID, Final: d.Final, MinTime: d.StartMs, MaxTime: d.EndMs}
+			r := deleted.Record{ID: d.ID, Final: d.Final, MinTime: d.StartMs, MaxTime: d.EndMs, Expiry: d.IsExpiry()}
 			for _, m := range d.Selectors[i] {
 				one, err := labels.NewMatcher(m.Type, m.Name, m.Value)
 				if err != nil { // the error would quote the selector

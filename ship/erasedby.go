@@ -7,6 +7,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/tsdb/deleted"
 )
@@ -20,17 +21,43 @@ const (
 	maxEmptied = 256
 )
 
-// hash identifies the samples that a deletion selects. Its ID cannot, because two instances may use the same ID.
-func (d Deletion) hash() uint64 {
-	text, _ := json.Marshal([]any{d.Selectors, d.StartMs, d.EndMs})
-	return xxhash.Sum64(text) >> 11 // 53 bits are exact in any JSON parser
+// hashJSON returns 53 bits, which are exact in any JSON parser.
+func hashJSON(values ...any) uint64 {
+	text, _ := json.Marshal(values)
+	return xxhash.Sum64(text) >> 11
 }
 
-// deletionsIn is the inverse of Deletions.compile.
+// hashIn identifies the samples that a deletion selects in a block. Its ID cannot, because two instances may use the same
+// ID. An expiry counts only up to the block's end, so that the later steps of its rule can recognize the hash.
+func (d Deletion) hashIn(b *catalogue.Block) uint64 {
+	end := d.EndMs
+	if d.IsExpiry() {
+		end = min(end, state.RoundDown(b.MaxTime-1, state.ShortExpiryStep)+state.ShortExpiryStep-1)
+	}
+	return hashJSON(d.Selectors, d.StartMs, end)
+}
+
+// includesHash reports whether a hash in the Content.ErasedBy of a block stands for the deletion, or for an earlier step.
+func (d Deletion) includesHash(hash uint64, b *catalogue.Block) bool {
+	if !d.IsExpiry() {
+		return d.hashIn(b) == hash
+	}
+	for step := d; step.EndMs >= b.MinTime; step.EndMs = state.RoundDown(min(step.EndMs, b.MaxTime-1), state.ShortExpiryStep) - 1 {
+		if step.hashIn(b) == hash {
+			return true
+		}
+	}
+	return false
+}
+
+// deletionsIn is the inverse of Deletions.Compile, but knows only whether KeepMs is set.
 func deletionsIn(set deleted.Set) (all Deletions) {
 	for _, r := range set {
 		if len(all) == 0 || all[len(all)-1].ID != r.ID {
 			all = append(all, Deletion{ID: r.ID, Final: r.Final, StartMs: r.MinTime, EndMs: r.MaxTime})
+			if r.Expiry {
+				all[len(all)-1].KeepMs = state.MinKeep
+			}
 		}
 		selector := make([]Matcher, len(r.Matchers))
 		for i, m := range r.Matchers {
@@ -51,7 +78,7 @@ func (all Deletions) erasedBy(inputs ...catalogue.Block) (hashes []uint64) {
 		hashes = append(hashes, in.ErasedBy...)
 		for _, d := range all {
 			if d.isFinalFor(&in) {
-				hashes = append(hashes, d.hash())
+				hashes = append(hashes, d.hashIn(&in))
 			}
 		}
 	}
@@ -78,7 +105,7 @@ func (a *tenantAudit) isReducedByCopy(b *catalogue.Block) bool {
 func (a *tenantAudit) hasDeletionsOf(b *catalogue.Block) bool {
 	own := DeletionsOf(a.tenant)
 	isUnknown := func(hash uint64) bool {
-		return !slices.ContainsFunc(own, func(d Deletion) bool { return d.Final != 0 && d.hash() == hash })
+		return !slices.ContainsFunc(own, func(d Deletion) bool { return d.Final != 0 && d.includesHash(hash, b) })
 	}
 	return len(b.ErasedBy) > 0 && !slices.ContainsFunc(b.ErasedBy, isUnknown)
 }

@@ -13,7 +13,7 @@ import (
 // sharedDeletion is a final deletion that overlaps the first hour, and sharedHash is its hash.
 var (
 	sharedDeletion = &clusterpb.SeriesDeletions{Records: []*clusterpb.SeriesDeletion{{EndMs: hour, Final: 1}}}
-	sharedHash     = []uint64{Deletion{Selectors: [][]Matcher{}, EndMs: hour}.hash()}
+	sharedHash     = []uint64{Deletion{Selectors: [][]Matcher{}, EndMs: hour}.hashIn(nil)}
 )
 
 func TestACopysFilteredUploadEndsALossOnlyForTheSameDeletion(t *testing.T) {

@@ -24,9 +24,14 @@ import (
 // A concurrent compaction of the original loses nothing, but brings the deleted samples back in a new block
 // for the next pass. A deletion therefore counts as erased only once no block has its data, not even a marked
 // one. Like Thanos, this assumes that a compaction takes less time than a marked block stays.
+//
+// An expiry only has to free space, because its record keeps filtering reads. It is erased once the live blocks of this
+// cluster lack its samples, and the marks of their originals can be withdrawn (expiry.go).
 type Eraser struct {
 	Rewriter
 	DryRun bool
+	// Turn is the time after which an erasure of only expiries starts on no further block. 0 is unlimited.
+	Turn time.Duration
 
 	inventory Inventory         // shared by all tenants, so that each meta.json is read once
 	searches  map[string]search // by tenant
@@ -130,11 +135,16 @@ type Erased struct {
 	Marked    int         `json:"marked_blocks"`
 	Rewritten int         `json:"rewritten_blocks"`
 	Left      []LeftBlock `json:"left_blocks"`
+	// LeftAlone counts the foreign and downsampled blocks of expired times.
+	LeftAlone int `json:"left_alone_blocks,omitzero"`
+	// Unfinished is true if Eraser.Turn has ended the erasure.
+	Unfinished bool `json:"-"`
 }
 
 // Proves reports whether a deletion of the Erasure is gone from the bucket, and cannot return.
 func (r Erased) Proves(d Deletion) bool {
-	return d.Final != 0 && d.NodesErasedMs != 0 && !slices.ContainsFunc(r.Left, func(b LeftBlock) bool { return slices.Contains(b.Deletions, d.ID) })
+	return d.Final != 0 && d.NodesErasedMs != 0 && !r.Unfinished &&
+		!slices.ContainsFunc(r.Left, func(b LeftBlock) bool { return slices.Contains(b.Deletions, d.ID) })
 }
 
 const (
@@ -152,7 +162,8 @@ type tenantEraser struct {
 	inventory *Inventory
 	searched  map[ulid.ULID]remains
 	out       Erased
-	changed   bool // whether the listing of the current pass is out of date
+	changed   bool      // whether the listing of the current pass is out of date
+	until     time.Time // end of the turn, or zero
 }
 
 // Erase makes passes over a tenant's blocks until one changes nothing. It is not safe for concurrent use.
@@ -165,8 +176,14 @@ func (e *Eraser) Erase(ctx context.Context, of Erasure) (Erased, error) {
 	e.inventory.Bucket = e.Bucket
 	e.inventory.Header = catalogue.Header{Cluster: of.Target.Cluster, Instance: of.Instance, Copies: of.Copies, Labels: of.Target.Labels}
 	e.inventory.Uploads = r.uploads
+	if e.Turn > 0 && of.Deletions.awaitOnlyExpiries() {
+		t.until = time.Now().Add(e.Turn)
+	}
+	if err := t.loadExpired(ctx); err != nil {
+		return t.out, err
+	}
 	for range maxErasePasses {
-		if err = t.pass(ctx); !errors.Is(err, ErrRelist) && (err != nil || !t.changed) {
+		if err = t.pass(ctx); !errors.Is(err, ErrRelist) && (err != nil || !t.changed || t.out.Unfinished) {
 			break
 		}
 	}
@@ -180,8 +197,20 @@ func (t *tenantEraser) pass(ctx context.Context) error {
 			return err
 		}
 	}
+	if !t.dryRun {
+		t.forgetDeletedBlocks()
+		defer t.saveExpired(ctx)
+	}
 	blocks := t.candidates()
+	t.out.LeftAlone = t.countLeftAlone(blocks)
+	if t.of.Deletions.awaitOnlyExpiries() {
+		blocks = slices.DeleteFunc(blocks, func(b catalogue.Block) bool { return len(t.openExpiries(&b)) == 0 })
+	}
 	for i, b := range blocks {
+		if t.changed && !t.until.IsZero() && time.Now().After(t.until) {
+			t.out.Unfinished = true
+			return nil
+		}
 		if _, done := t.searched[b.ID]; !done {
 			t.Notef("searching %d/%d %s\n", i+1, len(blocks), b.ID)
 		}
@@ -189,6 +218,7 @@ func (t *tenantEraser) pass(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("block %s: %w", b.ID, err)
 		}
+		ids = t.withoutSettledExpiries(&b, reason, ids)
 		slices.Sort(ids)
 		if len(ids) > 0 {
 			t.out.Left = append(t.out.Left, LeftBlock{b.ID, reason, b.Bytes, slices.Compact(ids), t.isOverdue(ctx, b.ID, reason)})
@@ -248,6 +278,7 @@ func (t *tenantEraser) visit(ctx context.Context, b catalogue.Block) (_ Obstacle
 	if !done {
 		if found, err = local.search(ctx); err == nil && b.Sources > 0 {
 			t.searched[b.ID] = found
+			t.noteExpired(&b, found.samples)
 		}
 	}
 	reason, near := t.obstacle(b), deletionIDs(t.records.Overlapping(b.MinTime-symbolReachMs, b.MaxTime+symbolReachMs))
@@ -266,7 +297,7 @@ func (t *tenantEraser) visit(ctx context.Context, b catalogue.Block) (_ Obstacle
 	case t.dryRun:
 		reason = BlockAffected
 	default:
-		reason, err = t.replace(ctx, local)
+		reason, err = t.replace(ctx, local, ids)
 	}
 	if errors.Is(err, ErrBadReplacement) {
 		t.Notef("block %s is %v\n", b.ID, err)
@@ -301,17 +332,21 @@ func deletionIDs(records deleted.Set) (ids []uint64) {
 	return ids
 }
 
-// replace marks a block, once another block has the samples that are not deleted.
-func (t *tenantEraser) replace(ctx context.Context, b *download) (_ Obstacle, err error) {
+// replace marks a block that has data of some deletions, once another block has the samples that are not deleted.
+func (t *tenantEraser) replace(ctx context.Context, b *download, deletions []uint64) (_ Obstacle, err error) {
 	replacement := t.inventory.Catalogue().ReplacementOf(&b.Block)
-	switch found, readable := t.searched[b.CoveredBy]; {
+	found, known := t.searched[b.CoveredBy]
+	if !known && replacement != nil && t.of.Deletions.awaitOnlyExpiries() {
+		known = len(t.openExpiries(replacement)) == 0
+	}
+	switch {
 	case replacement == nil:
 		t.Notef("rewriting %s: %d bytes\n", b.ID, b.Bytes)
 		replacement, err = t.rewrite(ctx, []*download{b}, t.confirm)
 		if replacement != nil {
 			t.out.Rewritten++
 		}
-	case !readable || found.erasable:
+	case !known || found.erasable:
 		return BlockAffected, nil // the replacement's copy will also cover this block
 	default:
 		err = t.verifyReplacement(ctx, replacement)
@@ -319,7 +354,11 @@ func (t *tenantEraser) replace(ctx context.Context, b *download) (_ Obstacle, er
 	if err != nil {
 		return "", err
 	}
-	fresh, err := t.retire(ctx, &b.Block, replacement, catalogue.Erased)
+	reason := catalogue.Erased
+	if replacement != nil && t.of.Deletions.AreExpiries(deletions) {
+		reason = catalogue.Merged
+	}
+	fresh, err := t.retire(ctx, &b.Block, replacement, reason)
 	t.changed = true
 	if fresh {
 		t.out.Marked++

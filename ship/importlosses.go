@@ -35,7 +35,7 @@ func (u *Uploads) noteLosses(ctx context.Context, src Source, deletions []uint64
 // isRestorable reports whether a block has lost samples to a deletion that no longer exists.
 func (f importFacts) isRestorable(block ulid.ULID, current Deletions) bool {
 	return slices.ContainsFunc(f.lost[block], func(id uint64) bool {
-		return !slices.ContainsFunc(current, func(d Deletion) bool { return d.ID == id })
+		return !slices.ContainsFunc(current, func(d Deletion) bool { return d.LossID() == id })
 	})
 }
 
@@ -58,6 +58,9 @@ func (t *tenantRewriter) noteLosses(ctx context.Context, in *download) error {
 	sources := slices.DeleteFunc(slices.Clone(in.meta.Compaction.Sources), func(id ulid.ULID) bool {
 		return !known.imported[id] || known.owner[id] != t.of.Target.Incarnation
 	})
+	for i, id := range found.samples {
+		found.samples[i] = t.of.Deletions.find(id).LossID()
+	}
 	return t.uploads.noteLosses(ctx, t.of.Target.Source(), found.samples, sources)
 }
 
@@ -74,9 +77,10 @@ func (b ImportBlock) hasLostPart(present map[string][2]int64) bool {
 	return false
 }
 
-// MatchingDeletions returns the IDs of the deletions that select a sample of the block, with its new labels.
-func (b ImportBlock) MatchingDeletions(ctx context.Context, all Deletions) (ids []uint64, _ error) {
-	open, err := all.compile()
+// MatchingDeletions returns the IDs of the deletions that select a sample of the block, with its new labels. It ignores
+// the samples that the expiries in except select.
+func (b ImportBlock) MatchingDeletions(ctx context.Context, all Deletions, except deleted.Set) (ids []uint64, _ error) {
+	open, err := all.Compile()
 	open = open.Overlapping(b.Times().Mint, b.Times().Maxt)
 	if err != nil || len(open) == 0 {
 		return nil, err
@@ -96,11 +100,15 @@ func (b ImportBlock) MatchingDeletions(ctx context.Context, all Deletions) (ids 
 			filter.names.Rename(builder)
 			forms = filter.written(builder.Labels())
 		}
+		from := b.Times().Mint
+		for _, expired := range except.Times(forms[0]) {
+			from = max(from, expired.Maxt+1)
+		}
 		for _, r := range open {
 			if slices.Contains(ids, r.ID) || !slices.ContainsFunc(forms, r.Matches) {
 				continue
 			}
-			found, err := hasSampleBetween(series, max(r.MinTime, b.Times().Mint), min(r.MaxTime, b.Times().Maxt))
+			found, err := hasSampleBetween(series, max(r.MinTime, from), min(r.MaxTime, b.Times().Maxt))
 			if err != nil {
 				return nil, err
 			}

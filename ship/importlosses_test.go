@@ -63,7 +63,7 @@ func TestOnlyDeletionsThatSelectASampleMatchAnImport(t *testing.T) {
 		deletionOf(3, "site", "own", 12, 15),   // a gap
 		deletionOf(4, "site", "fra", 20, 30),
 		deletionOf(5, "site", "ams", 0, 30),
-	})
+	}, nil)
 	require.NoError(t, err)
 	require.ElementsMatch(t, []uint64{1, 2}, ids)
 }

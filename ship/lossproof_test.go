@@ -207,7 +207,7 @@ func TestAnErasureByACopyEndsALossOnlyForTheSameFinalDeletion(t *testing.T) {
 	ids := idsAt(1, 2)
 	erased := b.block(0, 2, 200, ids)
 	erased.Author = 2
-	erased.ErasedBy = []uint64{Deletion{Selectors: [][]Matcher{}, EndMs: hour}.hash()}
+	erased.ErasedBy = []uint64{Deletion{Selectors: [][]Matcher{}, EndMs: hour}.hashIn(nil)}
 	lostWith := func(d *clusterpb.SeriesDeletion) int {
 		b.tenant.Deletions = &clusterpb.SeriesDeletions{Records: []*clusterpb.SeriesDeletion{d}}
 		return b.lostSamples(erased)

@@ -112,6 +112,10 @@ func (s *blockSearch) hasSample(m chunks.Meta, in tombstones.Interval) bool {
 // searchSymbols finds the deletions for which the symbol table can form a matching series, if it has any
 // unused string. That string need not match: a selector names only some labels of the deleted series.
 func (s *blockSearch) searchSymbols(ctx context.Context) error {
+	records := s.records.WithoutExpiries()
+	if len(records) == 0 {
+		return nil
+	}
 	used := map[string]bool{"": true}
 	names, err := s.index.LabelNames(ctx)
 	for i := 0; i < len(names) && err == nil; i++ {
@@ -134,7 +138,7 @@ func (s *blockSearch) searchSymbols(ctx context.Context) error {
 	if err != nil || !hasSymbol(func(text string) bool { return !used[text] }) {
 		return err
 	}
-	for _, r := range s.records {
+	for _, r := range records {
 		if !slices.ContainsFunc(r.Matchers, func(m *labels.Matcher) bool {
 			isName := func(text string) bool { return text == m.Name || slices.Contains(s.names, m.Name) }
 			return !m.Matches(s.extra.Get(m.Name)) && (!hasSymbol(isName) || !hasSymbol(m.Matches))

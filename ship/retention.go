@@ -197,5 +197,5 @@ func (p *Purger) PruneRecords(ctx context.Context, now time.Time) error {
 			return fmt.Errorf("delete %s: %w", name, err)
 		}
 	}
-	return nil
+	return p.pruneExpired(ctx)
 }

@@ -59,6 +59,9 @@ type tenantRewriter struct {
 	records deleted.Set
 	uploads *Uploads
 	marker  marker
+	// expired is nil until loadExpired has read it, and savedExpired is its text in the bucket.
+	expired      expiredBlocks
+	savedExpired []byte
 }
 
 // replacedBy starts the details in the deletion mark of a block whose samples are still needed.
@@ -141,6 +144,10 @@ func (t *tenantRewriter) rewrite(ctx context.Context, inputs []*download, procee
 	t.Notef("uploading %s: %d of %d samples remain\n", m.ULID, m.Stats.NumSamples, samples)
 	if err := t.publish(ctx, dir, m, proceed); err != nil {
 		return nil, err
+	}
+	if t.loadExpired(ctx) == nil {
+		t.noteExpired(&catalogue.Block{ID: m.ULID, MinTime: m.MinTime, MaxTime: m.MaxTime}, nil)
+		t.saveExpired(ctx)
 	}
 	return &catalogue.Block{ID: m.ULID, Sources: len(m.Compaction.Sources)}, t.uploads.Note(ctx, src, ids, nil)
 }

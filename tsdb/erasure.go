@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"math"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -222,9 +223,12 @@ func firstFailure(a, b error) error {
 
 // checkHead returns nil if no future block can have anything of the deleted series.
 func (j *Erasure) checkHead(ctx context.Context) (err error) {
-	t := j.t
+	t, set := j.t, j.set.WithoutExpiries()
 	if e := t.peek(); e != nil {
 		err = e.awaitAppend(ctx)
+		if j.Overlaps(min(e.db.Head().MinTime(), e.db.Head().MinOOOTime()), math.MaxInt64) { // a head seldom has expired times
+			set = j.set
+		}
 		t.release(e)
 	} else if !t.isIdle() && !t.empty() {
 		err = WaitOpen
@@ -233,8 +237,11 @@ func (j *Erasure) checkHead(ctx context.Context) (err error) {
 		return err
 	}
 	remains := erase.InLogs
-	if !torn.HasSeries(t.dir) { // each opening logs these series again, until a compaction removes their list
-		remains, err = j.head.Search(ctx, t.dir, j.set)
+	switch {
+	case len(set) == 0:
+		remains = erase.Nowhere
+	case !torn.HasSeries(t.dir): // each opening logs these series again, until a compaction removes their list
+		remains, err = j.head.Search(ctx, t.dir, set)
 	}
 	switch {
 	case err != nil:

@@ -63,6 +63,7 @@ const (
 	alarmNoBucket
 	alarmRules
 	alarmDoubledMetrics
+	alarmSeriesRetention
 
 	alarmKindCount
 )
@@ -147,4 +148,5 @@ var alarmKinds = [alarmKindCount]struct {
 	alarmNoBucket:           {manual: "docs/long-term-storage.md#set-up-a-bucket"},
 	alarmRules:              {manual: "docs/troubleshoot.md#a-missing-alert"},
 	alarmDoubledMetrics:     {manual: "docs/move-to-muster.md#move-the-rules"},
+	alarmSeriesRetention:    {manual: "docs/runbooks.md#musterseriesretentionshortened"},
 }

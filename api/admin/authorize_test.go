@@ -257,7 +257,7 @@ func TestEveryRouteHasItsRole(t *testing.T) {
 		"DELETE /api/v1/rings/{name}": operator, "GET /api/v1/rings/{name}/slots": viewer,
 		"POST /api/v1/rings/{name}/plan": viewer, "POST /api/v1/rings/{name}/rebalance": operator,
 		"GET /api/v1/queries": viewer, "DELETE /api/v1/queries/{id}": operator, "GET /api/v1/senders": viewer,
-		"GET /api/v1/usage": viewer, "GET /api/v1/tenants/{id}/usage": viewer,
+		"GET /api/v1/usage": viewer, "GET /api/v1/tenants/{id}/usage": viewer, "GET /api/v1/tenants/{id}/metrics": viewer,
 		"GET /api/v1/tenants/{id}/refusals": viewer, "POST /api/v1/tenants/{id}/relabel": viewer,
 		"GET /api/v1/settings": viewer, "PUT /api/v1/settings": operator,
 		"GET /api/v1/certificates": admin, "POST /api/v1/certificates": admin, "DELETE /api/v1/certificates/{serial}": admin,

@@ -26,6 +26,8 @@ type ImportListing struct {
 	UndoableKeys map[string]uint64 `json:"undoable_keys,omitempty"`
 	// Deletions are at least as recent as Target.
 	Deletions ship.Deletions `json:"deletions,omitempty"`
+	// Expiring is the result of ship.ExpiringOf.
+	Expiring ship.Deletions `json:"expiring,omitempty"`
 	// Undoable is true if the cluster numbers its imports.
 	Undoable bool `json:"undoable,omitzero"`
 }

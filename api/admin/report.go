@@ -19,6 +19,7 @@ var reportRoutes = []string{
 	"GET /api/v1/history",
 	"GET /api/v1/usage",
 	"GET /api/v1/tenants/{id}/usage",
+	"GET /api/v1/tenants/{id}/metrics",
 	"GET /api/v1/queries",
 	"DELETE /api/v1/queries/{id}",
 	"GET /api/v1/senders",

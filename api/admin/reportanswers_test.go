@@ -50,6 +50,10 @@ func TestReportsFitOpenAPI(t *testing.T) {
 		"GET /api/v1/erasures":              admin.Erasures{Tenants: []ship.Erasure{{Instance: 1, Copies: []int64{2}, Target: ship.ImportTarget{LastFinal: 1, BlockForms: true}, Deletions: ship.Deletions{{Selectors: [][]ship.Matcher{{{}}}}}}}},
 		"POST /api/v1/erasures/{id}":        admin.ErasureReport{Erased: []uint64{1}},
 		"GET /api/v1/usage":                 usage.List{Tenants: []usage.Tenant{one}, Missing: missing},
+		"GET /api/v1/tenants/{id}/metrics": usage.Metrics{
+			Start: now, End: now, TrackedSince: now, LastUnnamedQuery: "2026-12-20", Missing: missing,
+			Metrics: []usage.Metric{{BytesPerSample: 1.5, LastQuery: "2026-12-20", RuleNames: []string{"Down"}, UnusedSince: now, Keep: []string{"default"}}},
+		},
 		"GET /api/v1/tenants/{id}/usage": usage.OneTenant{
 			Tenant: one, Missing: []string{}, History: usage.History{SamplesPerSecond: minutes, Series: minutes, Refused: minutes},
 		},

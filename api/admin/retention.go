@@ -158,8 +158,9 @@ type PutOutcome struct {
 	Outcome
 	// EndedDeletion is set if creating this tenant means that the deletion of an earlier tenant
 	// with the same ID can no longer be undone. It holds the former deadline for undoing it.
-	EndedDeletion    string            `json:"ended_deletion,omitempty"`
-	ShorterRetention *ShorterRetention `json:"shorter_retention,omitempty"`
+	EndedDeletion    string                 `json:"ended_deletion,omitempty"`
+	ShorterRetention *ShorterRetention      `json:"shorter_retention,omitempty"`
+	SeriesRetention  *SeriesRetentionEffect `json:"series_retention,omitempty"`
 	KeptOutcome
 	BucketOutcome
 	FieldWarnings
@@ -174,8 +175,9 @@ type BucketOutcome struct {
 
 // putAnswer returns a function that builds the response to a change of a tenant, or of the cluster
 // settings if tenant is "". The warn callback receives the states before and after a valid change.
-func (a *api) putAnswer(ctx context.Context, cmd *clusterpb.Command, tenant string, warn func(st, next *state.State) []string) func(Outcome) any {
+func (a *api) putAnswer(r *http.Request, cmd *clusterpb.Command, tenant string, warn func(st, next *state.State) []string) func(Outcome) any {
 	var answer PutOutcome
+	ctx := r.Context()
 	st, now := a.node.State(), a.node.Time().UnixMilli()
 	switch ts := st.Tombstone(tenant); {
 	case ts.GetKept() == nil:
@@ -188,7 +190,9 @@ func (a *api) putAnswer(ctx context.Context, cmd *clusterpb.Command, tenant stri
 	}
 	answer.ShorterRetention = a.shorterRetention(ctx, st, cmd, tenant, now)
 	if next, result := st.Apply(st.Revision()+1, &clusterpb.Command{Change: cmd.GetChange(), TimeMs: now}); result.Refusal == nil {
-		answer.Warnings = warn(st, next)
+		var ofList []string
+		answer.SeriesRetention, ofList = a.seriesRetentionEffect(r, st, next, tenant, now)
+		answer.Warnings = append(warn(st, next), ofList...)
 		if st.Supports(state.BucketRetention) {
 			answer.BucketOutcome = BucketOutcome{a.shorterBucketRetention(ctx, st, next, tenant, now), bucketRetentionNote(st, next, tenant)}
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/api/rules"
+	"github.com/muster-metrics/muster/api/seriesretention"
 	"github.com/muster-metrics/muster/cluster/ruler/rulefile"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -326,6 +327,9 @@ func (a *rulesAPI) ruleWarnings(st *state.State, cmd *clusterpb.Command) []strin
 		for _, text := range rules.SplitLabelWarnings(next, id, f) {
 			w.addf("%s", text)
 		}
+	}
+	for _, text := range seriesretention.Compile(next.Tenant(id)).ReachWarnings(cmd.GetPutRules().GetFiles()) {
+		w.addf("%s", text)
 	}
 	return w.lines
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/muster-metrics/muster/cluster/state"
@@ -16,10 +17,12 @@ import (
 	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
-// SeriesCounter returns, for each metric name, the number of a tenant's series that match any selector
+// SeriesCounter returns, for each result of groupOf, the number of a tenant's series that match any selector
 // in an inclusive range of Unix milliseconds. If the result is incomplete, it returns an error, and any counts
 // of the storage that it could search.
-type SeriesCounter func(ctx context.Context, tenant string, selectors [][]*labels.Matcher, mint, maxt int64) (counts map[string]int64, warnings []string, err error)
+type SeriesCounter func(ctx context.Context, tenant string, selectors [][]*labels.Matcher, mint, maxt int64, groupOf func(labels.Labels) string) (counts map[string]int64, warnings []string, err error)
+
+func metricNameOf(ls labels.Labels) string { return ls.Get(model.MetricNameLabel) }
 
 // DeletedSeries is the response to a deletion of series.
 type DeletedSeries struct {
@@ -132,7 +135,7 @@ func (a *seriesAPI) preview(w http.ResponseWriter, r *http.Request, out DeletedS
 	}
 	out.DryRun, out.Deletion = true, seriesDeletionOf(c.GetTenant(), d)
 	if a.cfg.CountSeries != nil {
-		counts, warnings, err := a.cfg.CountSeries(r.Context(), c.GetTenant(), selectors, d.GetStartMs(), d.GetEndMs())
+		counts, warnings, err := a.cfg.CountSeries(r.Context(), c.GetTenant(), selectors, d.GetStartMs(), d.GetEndMs(), metricNameOf)
 		if err != nil { // not logged, because a query's error may quote the selectors
 			send(w, http.StatusServiceUnavailable, &problem{
 				Node: a.cfg.Name, Message: "count the matching series: " + err.Error(),
@@ -193,7 +196,7 @@ func (a *seriesAPI) forget(r *http.Request) (change, error) {
 		return c, err
 	}
 	d := a.findDeletion(st, r.PathValue("id"), c.command.GetChangeDeletion().GetId())
-	if d == nil || d.State == DeletionErased {
+	if d == nil || d.State == DeletionErased || (d.SeriesRetention != nil && d.State == DeletionPending) {
 		return c, nil
 	}
 	p := refusal(state.Unsafe("deletion", "deletion %d is not erased yet: forgetting it would reveal its remaining samples, and can leave the replicas unequal", d.ID))

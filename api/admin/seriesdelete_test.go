@@ -141,7 +141,7 @@ func TestAPageHasAllDeletionsOfItsTenants(t *testing.T) {
 // seriesDeletions exercises the operations on deletions of series.
 func (d *document) seriesDeletions(b *testNode) {
 	const pattern, at = "/tenants/{id}/series-deletions", "/tenants/c/series-deletions"
-	count := func(context.Context, string, [][]*labels.Matcher, int64, int64) (map[string]int64, []string, error) {
+	count := func(context.Context, string, [][]*labels.Matcher, int64, int64, func(labels.Labels) string) (map[string]int64, []string, error) {
 		return map[string]int64{"m": 2}, []string{"samples may be missing"}, nil
 	}
 	defer b.swap(b.swap(New(b.node, Config{Name: b.name, CountSeries: count})))

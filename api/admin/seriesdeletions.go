@@ -34,6 +34,8 @@ type SeriesDeletion struct {
 	Final          string `json:"final"`
 	ErasedOnNodes  string `json:"erased_on_nodes,omitempty"`
 	ErasedInBucket string `json:"erased_in_bucket,omitempty"`
+	// SeriesRetention is the keep of the rule whose step the deletion is. It is omitted for an operator's deletion.
+	SeriesRetention *duration `json:"series_retention,omitempty"`
 	// WaitsFor describes each member that has not erased a final deletion.
 	WaitsFor []string `json:"waits_for,omitempty"`
 }
@@ -46,6 +48,9 @@ func seriesDeletionOf(tenant string, d *clusterpb.SeriesDeletion) *SeriesDeletio
 	}
 	if d.GetStartMs() > state.DeletionStart {
 		o.Start = exact(d.GetStartMs())
+	}
+	if state.IsExpiry(d) {
+		o.SeriesRetention = new(durationOf(d.GetKeepMs()))
 	}
 	for _, s := range d.GetSelectors() {
 		o.Selectors = append(o.Selectors, state.SelectorText(s))
@@ -74,7 +79,7 @@ func deletionProgress(st *state.State, healths []*clusterpb.Health, t *clusterpb
 		o.State = DeletionErased
 	}
 	if o.State == DeletionErasedOnNodes {
-		o.WaitsFor = bucketErasureWaitsFor(healths, t.GetId())
+		o.WaitsFor = bucketErasureWaitsFor(healths, t.GetId(), state.IsExpiry(d))
 	}
 	return o
 }

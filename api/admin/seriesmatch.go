@@ -30,7 +30,7 @@ func (a *seriesAPI) countBeforeDeletion(r *http.Request, c *clusterpb.DeleteSeri
 	ctx, cancel := context.WithTimeout(r.Context(), limit/2) // the client must still be waiting when the deletion is proposed
 	defer cancel()
 	end := min(c.GetEndMs(), a.node.Time().UnixMilli())
-	counts, warnings, err := a.cfg.CountSeries(ctx, c.GetTenant(), selectors, c.GetStartMs(), end)
+	counts, warnings, err := a.cfg.CountSeries(ctx, c.GetTenant(), selectors, c.GetStartMs(), end, metricNameOf)
 	st := a.node.State()
 	out = deletionCount{warnings: warnings, revision: st.Revision()}
 	if counts != nil {

@@ -101,7 +101,7 @@ func (a *clusterAPI) putSettings(r *http.Request) (change, error) {
 	warn := func(st, next *state.State) []string {
 		return append(a.senderWarnings(r.Context(), st, next), a.settingsWarnings(st, next, o)...)
 	}
-	return change{command: cmd, current: showSettings, answer: a.putAnswer(r.Context(), cmd, "", warn)}, nil
+	return change{command: cmd, current: showSettings, answer: a.putAnswer(r, cmd, "", warn)}, nil
 }
 
 func (o settingsObject) settings() (*clusterpb.Settings, error) {

@@ -85,7 +85,8 @@ func (a *lifecycleAPI) postSnapshot(w http.ResponseWriter, r *http.Request, dry 
 	options := state.RestoreOptions{Prune: prune, KeepTokens: keepTokens, NowMs: a.node.Time().UnixMilli()}
 	keptNotes := a.keptDataNotes(r.Context(), archive.State, options)
 	st := a.node.State()
-	refusedSenders := a.senderWarnings(r.Context(), st, afterRestore(st, archive, options))
+	next := afterRestore(st, archive, options)
+	refusedSenders := a.senderWarnings(r.Context(), st, next)
 	c := callerOf(r)
 	ctx, cancel := context.WithTimeout(r.Context(), a.cfg.ChangeTimeout)
 	defer cancel()
@@ -102,7 +103,7 @@ func (a *lifecycleAPI) postSnapshot(w http.ResponseWriter, r *http.Request, dry 
 		Outcome:  outcomeOf(res.Answer),
 	}
 	out.Notes = append(out.Notes, keptNotes...)
-	out.Warnings = slices.Concat(refusedSenders, res.Difference.Warnings, a.restoreWarnings(archive.State, res.Difference.Objects))
+	out.Warnings = slices.Concat(refusedSenders, res.Difference.Warnings, a.restoreWarnings(archive.State, res.Difference.Objects), restoredRetentionWarnings(st, next))
 	out.DryRun = dry
 	if res.Answer == nil {
 		out.Revision = a.node.State().Revision()

@@ -81,9 +81,12 @@ func (o *Status) addCompaction(healths []*clusterpb.Health, now int64) {
 }
 
 // bucketErasureWaitsFor describes the automatic erasure of a tenant's blocks. It returns nil if that needs a command.
-func bucketErasureWaitsFor(healths []*clusterpb.Health, tenant string) []string {
+func bucketErasureWaitsFor(healths []*clusterpb.Health, tenant string, isExpiry bool) []string {
 	node := compaction.NodeFor(compaction.ReadyNodes(healths), tenant)
 	for _, h := range healths {
+		if h.GetReport().GetNode() == node && isExpiry {
+			return []string{node + " replaces the affected blocks in the bucket; a block that is too large for it needs `muster bucket erase`"}
+		}
 		if h.GetReport().GetNode() == node && compactionOf(h).GetUnerased().GetExample() != tenant {
 			return []string{node + " replaces the affected blocks in the bucket, and the originals are deleted 48 hours later; `muster cluster status` shows any obstacle"}
 		}

@@ -41,6 +41,7 @@ func (o *Status) addFindings(st *state.State, healths, sure []*clusterpb.Health,
 	o.addDoubledMetrics(st, healths)
 	o.Bucket = bucketStatusOf(healths, now)
 	o.addUnusedBucketRetention(st, healths)
+	o.addShortenedRetentions(st)
 	for _, name := range nodesWithoutBucket(healths) {
 		o.nodeWarning(alarmOtherBucket, name, onNode(name, "grep OBJSTORE /etc/muster/muster.env"), "%s has no bucket, unlike other nodes: its blocks stay on its disk", name)
 	}

@@ -15,6 +15,8 @@ var (
 		"Number of problems that make the cluster status unhealthy. A node without a leader counts only its own problems.", []string{"kind"}, nil)
 	criticalDesc = prometheus.NewDesc("muster_cluster_critical_problems",
 		"Number of problems through which service or data is being lost, or soon will be. 0 on a node without a leader.", []string{"kind"}, nil)
+	shortenedDesc = prometheus.NewDesc("muster_series_retention_shortened_tenants",
+		"Number of tenants whose series_retention has been shortened or restored, and can still be corrected without a loss.", nil, nil)
 )
 
 // problemCounts holds the number of problems for each value of the label kind.
@@ -33,9 +35,10 @@ func noProblems() problemCounts {
 }
 
 type problemCollector struct {
-	name   string
-	node   Node
-	counts timing.Amortized[problemCounts] // the status of a thousand nodes takes 0.3s
+	name      string
+	node      Node
+	counts    timing.Amortized[problemCounts] // the status of a thousand nodes takes 0.3s
+	shortened timing.Amortized[int]
 }
 
 // NewProblemCollector exports the status' problems by kind. It uses the named node's local view, so a scrape sends no
@@ -47,6 +50,7 @@ func NewProblemCollector(name string, node Node) prometheus.Collector {
 func (*problemCollector) Describe(ch chan<- *prometheus.Desc) {
 	ch <- problemsDesc
 	ch <- criticalDesc
+	ch <- shortenedDesc
 }
 
 func (c *problemCollector) Collect(ch chan<- prometheus.Metric) {
@@ -54,6 +58,8 @@ func (c *problemCollector) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(problemsDesc, prometheus.GaugeValue, float64(count.all), label)
 		ch <- prometheus.MustNewConstMetric(criticalDesc, prometheus.GaugeValue, float64(count.critical), label)
 	}
+	shortened := c.shortened.Get(func() int { return len(shortenedTenants(c.node.State())) })
+	ch <- prometheus.MustNewConstMetric(shortenedDesc, prometheus.GaugeValue, float64(shortened))
 }
 
 func (c *problemCollector) count() problemCounts {

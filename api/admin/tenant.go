@@ -16,6 +16,9 @@ type Tenant struct {
 	ID    string `json:"id"`
 	State string `json:"state"`
 	specObject
+	// SeriesRetention is omitted while it is empty, because older clients refuse the field.
+	SeriesRetention []RetentionRule `json:"series_retention,omitempty"`
+
 	Ring    string `json:"ring"`
 	Version uint64 `json:"version"`
 	provenance
@@ -53,6 +56,7 @@ type specObject struct {
 
 func tenantOf(st *state.State, t *clusterpb.Tenant) object {
 	o := Tenant{ID: t.GetId(), State: state.TenantStateText(t.GetState()), specObject: specOf(t.GetSpec()), Version: t.GetVersion(), provenance: provenanceOf(t)}
+	o.SeriesRetention = retentionRulesOf(t.GetSpec().GetSeriesRetention())
 	if ring := st.RingByID(t.GetRoute().GetRing()); ring != nil {
 		o.Ring = ring.Spec.GetName()
 	}
@@ -283,6 +287,12 @@ func (a *tenantAPI) putTenant(r *http.Request) (change, error) {
 	if put.Spec, err = o.spec(""); err != nil {
 		return change{}, err
 	}
+	if err := setSeriesRetention(put.Spec, o.SeriesRetention); err != nil {
+		return change{}, err
+	}
+	if err := a.checkSeriesRetention(put); err != nil {
+		return change{}, err
+	}
 	if put.Now, err = a.skipsRetentionDelay(r); err != nil {
 		return change{}, err
 	}
@@ -291,5 +301,5 @@ func (a *tenantAPI) putTenant(r *http.Request) (change, error) {
 	}
 	cmd := &clusterpb.Command{Change: &clusterpb.Command_PutTenant{PutTenant: put}}
 	warn := func(_, next *state.State) []string { return a.tenantWarnings(next, id, o) }
-	return change{command: cmd, current: showTenant(id), answer: a.putAnswer(r.Context(), cmd, id, warn)}, nil
+	return change{command: cmd, current: showTenant(id), answer: a.putAnswer(r, cmd, id, warn)}, nil
 }

@@ -50,9 +50,9 @@ func (h *handlers) importerFor(r *http.Request, tenant string) (*ship.Importer, 
 		return nil, admin.BadInput("import", "import: want the number of an import of tenant %s", tenant)
 	}
 	var filtered []uint64
-	for _, d := range st.Tenant(tenant).GetDeletions().GetRecords() {
-		if number == 0 && d.GetFinal() != 0 { // the client does not say which deletions matched
-			filtered = append(filtered, d.GetId())
+	for _, d := range ship.DeletionsOf(st.Tenant(tenant)) {
+		if number == 0 && d.Final != 0 { // the client does not say which deletions matched
+			filtered = append(filtered, d.LossID())
 		}
 	}
 	for _, text := range query["filtered"] {

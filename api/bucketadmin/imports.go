@@ -83,6 +83,7 @@ func (h *handlers) list(r *http.Request) (any, error) {
 	}
 	st := h.Cluster.State()
 	out.Deletions = ship.DeletionsOf(st.Tenant(id))
+	out.Expiring = ship.ExpiringOf(st.Tenant(id), h.Now().UnixMilli())
 	out.Undoable = st.Supports(state.ImportEvents)
 	out.ExpiredMs = st.BucketLimit(st.Tenant(id), h.Now().UnixMilli())
 	err = h.relist(ctx, announced, func(latest *catalogue.Catalogue) (err error) {

@@ -46,6 +46,7 @@ func (c *Client) Labels(ctx context.Context, s Selection, name string) ([]string
 	if name == "" {
 		method = methodLabelNames
 	}
+	s.Deleted = s.Deleted.WithoutExpiries()
 	err := c.read(ctx, s, method, matchingIgnored(func(ctx context.Context, r request) error { return r.collect(ctx, name, w) }))
 	return slices.Sorted(maps.Keys(w.all)), err
 }

@@ -81,7 +81,7 @@ func collectLinks(t *testing.T, name string, source []byte, exists map[string]bo
 }
 
 func TestStartAndGuidesAreShortAndAvoidInternals(t *testing.T) {
-	codeAndTargets := regexp.MustCompile("(?s)```.*?```|`.*?`|\\]\\(.*?\\)")
+	codeAndTargets := regexp.MustCompile("(?s)```.*?```|`.*?`|muster rules backfill|\\]\\(.*?\\)")
 	internals := regexp.MustCompile(`(?i)\b(slot|shard|epoch|door|ledger|catalogue|backfill|ballast)|\b\d+/\d+ of|of the (memory )?budget`)
 	words := map[string]int{}
 	for name, p := range theBook(t).pages {

@@ -17,6 +17,7 @@ import (
 type response struct {
 	data            any
 	warnings, infos []string
+	bucketUnread    bool   // see BucketUnreadHeader
 	release         func() // frees the memory behind the data field; may be nil
 	account         *budget.Account
 	work            rangeWork

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 
 	"github.com/muster-metrics/muster/api/history"
+	"github.com/muster-metrics/muster/api/metricuse"
 	"github.com/muster-metrics/muster/api/prom/estimate"
 	"github.com/muster-metrics/muster/api/prom/resultcache"
 	"github.com/muster-metrics/muster/api/querylimit"
@@ -30,6 +31,8 @@ const defaultLookback = 5 * time.Minute
 
 // Config configures an API. Self, State, Local and Dial are required.
 type Config struct {
+	// MetricUses records the selectors of requests. It may be nil.
+	MetricUses *metricuse.Tracker
 	// Self is this node's name, and Local reads its own store.
 	Self  string
 	Local *read.Reader

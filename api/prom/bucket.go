@@ -37,6 +37,7 @@ type bucketReads struct {
 	until            int64             // latest time that was read from the bucket, if used is true
 	used             bool
 	written          map[[2]string]func() []string // sorted values by tenant and label; see valuesOnMembers
+	unread           atomic.Bool                   // see BucketUnreadHeader
 	lookups          atomic.Int64                  // number of single series that wroteAs has looked up
 }
 
@@ -89,6 +90,11 @@ func (q *query) bucketSelection(ctx context.Context, t *clusterpb.Tenant, tracke
 		q.warnWithoutBucket(t, tracked.period)
 		if !q.scope.membersOnly && q.api.cfg.History.HasImports(t, tracked.period) {
 			q.bucket.note(nil, map[string]string{"imports": "imported samples of this time range were not read from the bucket: they need " + history.EnableAdvice})
+			q.bucket.unread.Store(true)
+		}
+		expired := q.state.ExpiredBefore(t, q.api.cfg.Now().UnixMilli())
+		if q.state.Cluster().GetUploads() != nil && max(tracked.period.Begin, t.GetCreatedMs()) < expired {
+			q.bucket.unread.Store(true)
 		}
 		return history.Selection{}, false
 	}

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/muster-metrics/muster/api/history"
@@ -22,10 +21,10 @@ import (
 	"github.com/muster-metrics/muster/tsdb/dedup"
 )
 
-// CountSeries returns, for each metric name, the number of series that /api/v1/series would list for a
+// CountSeries returns, for each result of groupOf, the number of series that /api/v1/series would list for a
 // tenant, and that query's warnings. An incomplete result comes with an error. It keeps a hash of each
 // series instead of its labels, so it can count far more series than a query can return.
-func (a *API) CountSeries(ctx context.Context, tenant string, selectors [][]*labels.Matcher, mint, maxt int64) (map[string]int64, []string, error) {
+func (a *API) CountSeries(ctx context.Context, tenant string, selectors [][]*labels.Matcher, mint, maxt int64, groupOf func(labels.Labels) string) (map[string]int64, []string, error) {
 	ctx, cancel := context.WithTimeout(ctx, a.limits().Timeout)
 	defer cancel()
 	s, r := scope{tenant: tenant, operator: true}, &http.Request{URL: &url.URL{}, Form: url.Values{}}
@@ -33,7 +32,7 @@ func (a *API) CountSeries(ctx context.Context, tenant string, selectors [][]*lab
 	defer done()
 	var c *seriesCounter
 	out, v, err := a.run(ctx, s, endpoint{handler: func(_ *API, ctx context.Context, q *query, _ *http.Request) (*response, error) {
-		c = &seriesCounter{query: q, seen: map[uint64]struct{}{}, metrics: map[string]*int64{}}
+		c = &seriesCounter{query: q, groupOf: groupOf, seen: map[uint64]struct{}{}, groups: map[string]*int64{}}
 		for _, t := range q.tenants(nil) {
 			for i := 0; i < len(selectors) && q.Failure() == nil; i++ {
 				c.count(ctx, t, selectors[i], mint, maxt)
@@ -45,8 +44,8 @@ func (a *API) CountSeries(ctx context.Context, tenant string, selectors [][]*lab
 		return nil, nil, cmp.Or(cancellation(ctx), err)
 	}
 	defer out.close()
-	counts := make(map[string]int64, len(c.metrics))
-	for name, n := range c.metrics {
+	counts := make(map[string]int64, len(c.groups))
+	for name, n := range c.groups {
 		counts[name] = *n
 	}
 	warnings := v.warnings()
@@ -60,17 +59,18 @@ func (a *API) CountSeries(ctx context.Context, tenant string, selectors [][]*lab
 	return counts, warnings, nil
 }
 
-// Memory of a seriesCounter in bytes: per series, and per metric without its name.
-const countedSeriesCost, countedMetricCost = 40, 160
+// Memory of a seriesCounter in bytes: per series, and per group without its name.
+const countedSeriesCost, countedGroupCost = 40, 160
 
-// seriesCounter counts the distinct series of each metric. Two series with the same 64-bit hash count
+// seriesCounter counts the distinct series of each group. Two series with the same 64-bit hash count
 // once.
 type seriesCounter struct {
-	query *query
+	query   *query
+	groupOf func(labels.Labels) string
 
-	mu      sync.Mutex
-	seen    map[uint64]struct{}
-	metrics map[string]*int64
+	mu     sync.Mutex
+	seen   map[uint64]struct{}
+	groups map[string]*int64
 }
 
 // add counts a series. It keeps no reference to ls, which may point into a reused buffer.
@@ -82,11 +82,11 @@ func (c *seriesCounter) add(ls labels.Labels) error {
 		return nil
 	}
 	c.seen[hash] = struct{}{}
-	name, size := ls.Get(model.MetricNameLabel), countedSeriesCost
-	if c.metrics[name] == nil {
-		c.metrics[strings.Clone(name)], size = new(int64), size+countedMetricCost+len(name)
+	name, size := c.groupOf(ls), countedSeriesCost
+	if c.groups[name] == nil {
+		c.groups[strings.Clone(name)], size = new(int64), size+countedGroupCost+len(name)
 	}
-	*c.metrics[name]++
+	*c.groups[name]++
 	return c.query.charge(int64(size))
 }
 

@@ -14,7 +14,7 @@ import (
 func (m *member) countSeries(t testing.TB, selectors ...string) (map[string]int64, error) {
 	sets, err := m.api.parser.ParseMetricSelectors(selectors)
 	require.NoError(t, err)
-	counts, warnings, err := m.api.CountSeries(t.Context(), "a", sets, state.DeletionStart, ms(0))
+	counts, warnings, err := m.api.CountSeries(t.Context(), "a", sets, state.DeletionStart, ms(0), func(series labels.Labels) string { return series.Get("__name__") })
 	require.Empty(t, warnings)
 	return counts, err
 }

@@ -191,6 +191,9 @@ func (a *API) newListRequest(q *query, r *http.Request) (*listRequest, error) {
 	if l.selectors, err = a.selectors(q, r); err != nil {
 		return nil, err
 	}
+	for _, ms := range l.selectors {
+		q.noteSelector(ms)
+	}
 	if l.maxt < l.mint { // Prometheus accepts an end before the start here, and returns an empty result
 		l.querier = storage.NoopQuerier()
 		return l, nil
@@ -218,6 +221,7 @@ func truncate[T any](all []T, limit int) *response {
 // node does not read it, that the query reaches further back than the tenant's local retention.
 func (a *API) addRetentionInfo(q *query, out *response) {
 	out.infos = append(out.infos, q.bucket.infos(a.cfg.History.HasGateways())...)
+	out.bucketUnread = q.bucket.unread.Load()
 	if q.readsBucket() || q.scope.all || q.oldest <= minTime.UnixMilli() {
 		return
 	}

@@ -55,8 +55,11 @@ func (a *API) newEvaluation(q *query, r *http.Request) (_ *evaluation, err error
 	if e.lookback <= 0 {
 		e.lookback = defaultLookback
 	}
-	e.expr, err = a.parse(q, r)
-	return e, err
+	if e.expr, err = a.parse(q, r); err != nil {
+		return nil, err
+	}
+	q.noteExpression(e.expr)
+	return e, nil
 }
 
 func (e *evaluation) respond(ctx context.Context, prepare prepareFunc) (*response, error) {

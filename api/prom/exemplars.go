@@ -52,6 +52,7 @@ func (a *API) exemplars(ctx context.Context, q *query, r *http.Request) (*respon
 	if err != nil {
 		return nil, err
 	}
+	q.noteExpression(expr)
 	selectors := parser.ExtractSelectors(expr)
 	found := exemplarMerger{}
 	err = q.eachTenant(ctx, nil, func(ctx context.Context, t *clusterpb.Tenant) {

@@ -53,6 +53,7 @@ func (a *API) remoteRead(ctx context.Context, q *query, req *remoteread.Request)
 			f := apiErrorOf(err)
 			return nil, apiError{f.status, f.kind, fmt.Errorf("query %d: %w", i+1, err)}
 		}
+		q.noteSelector(matchers[i])
 	}
 	out := remoteread.NewResponse(req, q.state.QuerySettings().Samples, q.account)
 	forMatchers := q.account.Charged()

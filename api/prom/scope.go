@@ -19,6 +19,8 @@ type scope struct {
 	membersOnly bool
 	// forRule is true if the caller has passed its own concurrency limit and obtained a read point.
 	forRule bool
+	// forCopy is true if the request has CopyHeader.
+	forCopy bool
 }
 
 // tenantScope returns the scope of a request on the write port.

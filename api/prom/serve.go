@@ -27,6 +27,7 @@ func (a *API) serve(w http.ResponseWriter, r *http.Request, s scope) {
 	if !checkMethod(w, r, e) {
 		return
 	}
+	s.forCopy = r.Header.Get(CopyHeader) != ""
 	if err := a.respond(w, r, s, e); err != nil && e.local {
 		a.writeError(w, r.URL.Path, err)
 	} else if err != nil {
@@ -124,6 +125,9 @@ func (a *API) runAndSend(ctx context.Context, w http.ResponseWriter, r *http.Req
 	out.warnings = append(out.warnings, mimirLabelWarnings(r, a.cfg.State())...)
 	warnings := v.warnings()
 	out.warnings = append(out.warnings, warnings...)
+	if out.bucketUnread {
+		w.Header().Set(BucketUnreadHeader, "true")
+	}
 	if len(v.missing) == 0 {
 		if len(warnings) == 0 && !e.local {
 			w.Header().Set("Muster-Complete", "true")

@@ -110,7 +110,7 @@ func (i *tenantRead) check(v *completeness, now int64) {
 		v.outdated = true
 		return
 	}
-	if t.GetDeletions().GetRevision() != i.deletions {
+	if state.RevisionWithoutSteps(t.GetDeletions()) > i.deletions {
 		v.outdated, v.missing = true, append(v.missing, missingPart{note: fmt.Sprintf("series of tenant %q were deleted or undeleted during the query: try again", i.tenant)})
 	}
 	reach, known := st.ReachOf(t), map[ring.Store][]coverage.Copy{}

@@ -69,6 +69,9 @@ func (s *Server) forEachTenant(ctx context.Context, mint, maxt int64, in []*stor
 		if err := ctx.Err(); err != nil {
 			return nil, status.FromContextError(err).Err()
 		}
+		if len(inner) > 0 {
+			s.cfg.MetricUses.Note(v.key, inner)
+		}
 		q, err := v.querier(mint, maxt)
 		if err != nil {
 			warnings = append(warnings, fmt.Sprintf("tenant %s: %v", v.key.Tenant, err))

@@ -139,6 +139,7 @@ func (s *Server) openTenants(ctx context.Context, open *queriers, views []tenant
 		if len(inner) == 0 {
 			return nil, nil, status.Error(codes.InvalidArgument, "no matchers specified (excluding external labels)")
 		}
+		s.cfg.MetricUses.Note(v.key, inner)
 		if req.mint > req.maxt || v.status().MinTime > req.maxt {
 			continue
 		}

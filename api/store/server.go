@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
+	"github.com/muster-metrics/muster/api/metricuse"
 	"github.com/muster-metrics/muster/api/querylimit"
 	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/cluster/state"
@@ -72,6 +73,8 @@ type Config struct {
 	// Adopted provides this node's copies of the stores of nodes that have left the cluster. It is nil if
 	// this node keeps none.
 	Adopted AdoptedStores
+	// MetricUses records the selectors of requests. It may be nil.
+	MetricUses *metricuse.Tracker
 	// HasMarks reports whether a tenant's blocks in the bucket that overlap [mint, maxt] may have the label
 	// exported.Mark. It is nil if the node has no bucket.
 	HasMarks func(key tsdb.Key, mint, maxt int64) bool

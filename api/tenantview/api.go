@@ -27,6 +27,7 @@ type API struct {
 	// Admit runs a handler under the timeout and the concurrency limit of queries.
 	Admit      func(w http.ResponseWriter, r *http.Request, tenant string, serve http.HandlerFunc)
 	Usage      func(context.Context, *state.State, *clusterpb.Tenant) usage.OneTenant
+	Metrics    func(context.Context, *state.State, *clusterpb.Tenant) usage.Metrics
 	Refusals   func(ctx context.Context, tenant string) admin.Refusals
 	RuleGroups func(ctx context.Context, tenant string) []rules.GroupSummary
 	Disruption func(*state.State, *clusterpb.Tenant) *admin.Disruption
@@ -37,6 +38,7 @@ func (a API) Routes() map[string]tenancy.Handler {
 	return map[string]tenancy.Handler{
 		"GET /api/v1/tenant":             a.serveIdentity,
 		"GET /api/v1/tenant/usage":       a.admitted(a.usageOf),
+		"GET /api/v1/tenant/metrics":     a.admitted(a.metricsOf),
 		"GET /api/v1/tenant/refusals":    a.admitted(a.refusalsOf),
 		"GET /api/v1/tenant/rule-groups": a.admitted(a.ruleGroupsOf),
 	}

@@ -47,6 +47,14 @@ func (a API) usageOf(ctx context.Context, t *clusterpb.Tenant) any {
 	return out
 }
 
+// metricsOf returns a report that is made for both audiences.
+func (a API) metricsOf(ctx context.Context, t *clusterpb.Tenant) any {
+	return struct {
+		usage.Metrics
+		Warnings []string `json:"warnings,omitempty"`
+	}{a.Metrics(ctx, a.State(), t), tenancy.OneTenantWarnings(ctx, a.State())}
+}
+
 // refusal sums up the last hour's refusals for one reason, and describes the latest. It omits the sender's address,
 // which may be that of the cluster's load balancer.
 type refusal struct {

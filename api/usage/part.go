@@ -31,11 +31,12 @@ type parts struct {
 	live    map[ring.Store]bool
 	unready map[ring.Store]bool
 	at      int64
+	settle  time.Duration // how long a replica must have held a slot to be preferred
 	byTable map[*ring.Table]tsdb.Part
 }
 
 func newParts(st *state.State, self string, m moment) *parts {
-	p := &parts{state: st, self: storeOf(st, self), live: map[ring.Store]bool{}, unready: map[ring.Store]bool{}, at: m.At, byTable: map[*ring.Table]tsdb.Part{}}
+	p := &parts{state: st, self: storeOf(st, self), live: map[ring.Store]bool{}, unready: map[ring.Store]bool{}, at: m.At, settle: settleTime, byTable: map[*ring.Table]tsdb.Part{}}
 	for _, name := range m.Live {
 		p.live[storeOf(st, name)] = true
 	}
@@ -98,7 +99,7 @@ func (p *parts) countsAt(table *ring.Table, slot int) (st ring.Store, since int6
 			continue
 		case p.unready[next]:
 			state = unready
-		case held > p.at-settleTime.Milliseconds():
+		case held > p.at-p.settle.Milliseconds():
 			state = unsettled
 		}
 		if state > best {

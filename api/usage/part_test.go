@@ -37,7 +37,7 @@ func TestAReplicaCountsWhenItHasAllSeries(t *testing.T) {
 		{"all replay", []ring.Store{1, 2}, []ring.Store{1, 2}, time.Hour, 1, moved},
 		{"replays or just moved", []ring.Store{1, 2}, []ring.Store{2}, time.Minute, 1, moved},
 	} {
-		p := parts{live: map[ring.Store]bool{}, unready: map[ring.Store]bool{}, at: moved + c.after.Milliseconds()}
+		p := parts{live: map[ring.Store]bool{}, unready: map[ring.Store]bool{}, at: moved + c.after.Milliseconds(), settle: settleTime}
 		for _, st := range c.live {
 			p.live[st] = true
 		}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/muster-metrics/muster/api/metricuse"
 	"github.com/muster-metrics/muster/api/querylimit"
 	"github.com/muster-metrics/muster/cluster/fanout"
 	"github.com/muster-metrics/muster/cluster/state"
@@ -39,7 +40,7 @@ type Written struct {
 	OfferedSamples, NewSeries float64
 }
 
-// Config configures a Reporter. All fields but Now are required.
+// Config configures a Reporter. All fields but Now and MetricUses are required.
 type Config struct {
 	// Self is this node's name.
 	Self  string
@@ -49,6 +50,8 @@ type Config struct {
 	Members *fanout.Group
 	Store   *tsdb.DB
 	Writes  Writes
+
+	MetricUses *metricuse.Tracker
 	// BucketBytes returns the size of a tenant's blocks in the bucket, or nil if this node does not
 	// count them.
 	BucketBytes func(tenant string) *int64
@@ -75,6 +78,7 @@ type Reporter struct {
 	// cardinality and ownCardinality send cardinality requests to all members, for
 	// operators and for tenants respectively.
 	cardinality, ownCardinality fanout.Call[cardinalityQuery, *cardinality]
+	metrics, ownMetrics         fanout.Call[metricsQuery, metricsAnswer]
 }
 
 // New returns a Reporter and registers the handlers through which other members request this node's
@@ -93,6 +97,8 @@ func New(cfg Config) *Reporter {
 	r.ownTenant = r.tenant.Apart()
 	r.cardinality = fanout.Handle(cfg.Members, "cardinality", r.localCardinality).Within(cardinalityTimeout)
 	r.ownCardinality = r.cardinality.Apart()
+	r.metrics = fanout.Handle(cfg.Members, "metrics", r.localMetrics).Within(cardinalityTimeout)
+	r.ownMetrics = r.metrics.Apart()
 	return r
 }
 

@@ -82,17 +82,19 @@ func (l *Term) closeRoutes(ctx context.Context) error {
 // after every state change, as the other tasks do.
 const retentionRounds = 10
 
-// endDeletions permanently deletes tenants whose deletion delay has passed, and applies shortened
-// retentions after the same delay.
+// endDeletions permanently deletes tenants whose deletion delay has passed, applies shortened
+// retentions after the same delay, and advances series_retention.
 func (l *Term) endDeletions(ctx context.Context) error {
-	st := l.Raft.State()
-	if !st.Supports(state.DelayedDeletion) || !l.clock.IsSure() {
+	if !l.Raft.State().Supports(state.DelayedDeletion) || !l.clock.IsSure() {
 		return nil
 	}
+	changed := l.seriesRetentionChanged.Swap(false) // before the state is read, so that a concurrent change sets it again
+	st := l.Raft.State()
 	now := l.clock.Now().UnixMilli()
 	due := st.HasExpiredDeletion(now)
-	if !due && time.Since(l.retentionSearched) >= retentionRounds*l.Timing.Round {
-		l.retentionSearched, due = time.Now(), st.HasExpiredRetentionDelay(now) || state.HasDueSeriesDeletion(st, now)
+	if !due && (changed || time.Since(l.retentionSearched) >= retentionRounds*l.Timing.Round) {
+		l.retentionSearched = time.Now()
+		due = st.HasExpiredRetentionDelay(now) || state.HasDueSeriesDeletion(st, now) || st.HasDueExpiry(now)
 	}
 	if !due {
 		return nil

@@ -23,6 +23,8 @@ func refuseDuringStep(st *state.State, cmd *clusterpb.Command, now time.Time, st
 		harm = "the new CA could get a wrong date"
 	case step < 0 && st.FreesDisk(cmd) && cmd.GetDropBlocks() == nil && !cmd.GetPutTenant().GetNow() && !cmd.GetPutSettings().GetNow() && !cmd.GetDeleteTenant().GetNow():
 		harm = "the period for undoing this change could end early"
+	case step < 0 && st.ShortensSeriesRetention(cmd):
+		harm = "the period for undoing this change could end early"
 	case cmd.GetDeleteSeries() != nil:
 		harm = "the deletion could get a wrong end, or become final early"
 	case step > 0 && (cmd.GetIssueCertificate() != nil || cmd.GetRevokeCertificate() != nil):

@@ -39,6 +39,8 @@ type Tasks struct {
 	noDeferredShards atomic.Bool
 	// noErasures is true while all final deletions of series are recorded as erased on the nodes.
 	noErasures atomic.Bool
+	// seriesRetentionChanged is true if a tenant with series_retention has changed since the last scan for its steps.
+	seriesRetentionChanged atomic.Bool
 }
 
 // Follow handles a change of the control state.
@@ -51,6 +53,9 @@ func (t *Tasks) Follow(c consensus.Change) {
 	}
 	if c.Keys.AllTenants || slices.ContainsFunc(c.Keys.Tenants, func(id string) bool { return c.New.TenantWithData(id).GetDeletions() != nil }) {
 		t.noErasures.Store(false)
+	}
+	if slices.ContainsFunc(c.Keys.Tenants, func(id string) bool { return c.New.Tenant(id).GetSpec().GetSeriesRetention() != nil }) {
+		t.seriesRetentionChanged.Store(true)
 	}
 	logChange(t.Log, t.Raft.Engine(), c)
 }

@@ -38,7 +38,10 @@ func Deletions(all *clusterpb.SeriesDeletions) (set deleted.Set) {
 	}
 	for _, d := range all.GetRecords() {
 		for _, s := range d.GetSelectors() {
-			r := deleted.Record{ID: d.GetId(), Final: d.GetFinal(), MinTime: d.GetStartMs(), MaxTime: d.GetEndMs(), ErasedInBucket: d.GetBucketErasedMs() != 0}
+			r := deleted.Record{
+				ID: d.GetId(), Final: d.GetFinal(), MinTime: d.GetStartMs(), MaxTime: d.GetEndMs(),
+				ErasedInBucket: d.GetBucketErasedMs() != 0, Expiry: state.IsExpiry(d),
+			}
 			for _, m := range s.GetMatchers() {
 				one, err := labels.NewMatcher(labels.MatchType(m.GetType()), m.GetName(), m.GetValue())
 				if err != nil { // another release has accepted the pattern: hide too much, but erase nothing

@@ -22,6 +22,10 @@ func claimBucket(e *edit, c *clusterpb.ClaimBucket) (uint64, *clusterpb.Refusal)
 	case next.GetTakenMs() > former.GetTakenMs() || next.GetResumedMs() > former.GetResumedMs():
 		e.setEvent("bucket taken over", "", "")
 	}
+	isNewInstance := former != nil && next.GetInstance() != former.GetInstance()
+	if isNewInstance || next.GetTakenMs() > former.GetTakenMs() || next.GetResumedMs() > former.GetResumedMs() {
+		restartExpiryDelays(e)
+	}
 	e.setCluster(func(cl *clusterpb.Cluster) { cl.BucketClaim = copyOf(next) })
 	return 0, nil
 }

@@ -88,9 +88,10 @@ func endDeletionDelay(e *edit, ts *clusterpb.Tombstone) {
 	e.changed.touch(ts.GetTenant())
 }
 
-// endDeletionDelays finalises the deletions and retention changes whose delay has passed.
+// endDeletionDelays finalises the deletions and retention changes whose delay has passed, and advances series_retention.
 func endDeletionDelays(e *edit) (uint64, *clusterpb.Refusal) {
 	endRetentionDelays(e)
+	advanceExpiries(e)
 	finalizeSeriesDeletions(e)
 	var names []string
 	for _, ts := range e.next.expiredDeletions(e.timeMs) {
@@ -134,6 +135,9 @@ func undeleteTenant(e *edit, c *clusterpb.UndeleteTenant) (uint64, *clusterpb.Re
 		return 0, r
 	}
 	next.Version = e.rev
+	if change := next.GetSeriesRetentionChange(); change != nil { // the status has not warned of a deleted tenant
+		e.delayExpiries(next, change)
+	}
 	// The index of token hashes needs no change: the tombstone had the same tokens.
 	e.next.tombstones = remove(e, e.next.tombstones, []byte(c.GetId()), kindTombstone)
 	next.Windows = e.recordWindows(next)

@@ -80,6 +80,7 @@ func reportFormerState(e *edit, c *clusterpb.ReportFormerState) (uint64, *cluste
 			recovered = append(recovered, id)
 		}
 		correctTenant(e, l, former, corrections)
+		recoverSeriesRetention(e, former.GetTenant())
 		recoverSeriesDeletions(e, l, former.GetTenant())
 	}
 	_, need := Unreported(all[i])
@@ -147,6 +148,9 @@ func recoverTenant(e *edit, l *clusterpb.LostHistory, former *clusterpb.FormerTe
 	}
 	t, _ = e.applyShardsSetting(t)                   // it refuses only a tenant with many past routes
 	t.Windows, t.Deletions = e.recordWindows(t), nil // see recoverSeriesDeletions
+	if t.GetSpec().GetSeriesRetention() != nil {
+		e.delayExpiries(t, &clusterpb.SeriesRetentionChange{Restored: true})
+	}
 	t.Tokens = slices.DeleteFunc(t.Tokens, func(tok *clusterpb.TenantToken) bool {
 		_, taken := e.next.tenantHashes.Get(tok.GetHash())
 		return taken
@@ -161,6 +165,7 @@ func recoverTenant(e *edit, l *clusterpb.LostHistory, former *clusterpb.FormerTe
 // restartDeletionDelays keeps the data of deleted tenants and series for another deletion delay, so that a returning
 // node can report that they were undeleted.
 func restartDeletionDelays(e *edit) {
+	restartExpiryDelays(e)
 	until := min(e.timeMs+e.next.DeletionDelay(), maxTime)
 	e.next.WalkTenantsWithData(func(t *clusterpb.Tenant) {
 		if next := withDueDeletions(t, until, func(d *clusterpb.SeriesDeletion) { d.FinalMs = until }); next != nil {

@@ -17,7 +17,8 @@ import (
 //
 //	DeleteSeries ─▶ pending ── EndDeletionDelays ─▶ final ─▶ erased on the nodes ─▶ erased in the bucket
 //
-// An operator removes a pending record by undoing it, and any other by forgetting it.
+// An operator removes a pending record by undoing it, and any other by forgetting it. apply_expiry.go has the records
+// that series_retention makes.
 
 // Limits on the deletions of series.
 const (
@@ -46,6 +47,12 @@ func SelectorText(s *clusterpb.SeriesSelector) string {
 	return "{" + strings.Join(parts, ",") + "}"
 }
 
+func isMalformed(s *clusterpb.SeriesSelector) bool {
+	return len(s.GetMatchers()) == 0 || slices.ContainsFunc(s.GetMatchers(), func(m *clusterpb.SeriesMatcher) bool {
+		return m.GetName() == "" || m.GetType() < 0 || int(m.GetType()) >= len(matchOperators)
+	})
+}
+
 // checkSelectors does not compile regular expressions, whose syntax depends on the release. The proposer does.
 func checkSelectors(all []*clusterpb.SeriesSelector) *clusterpb.Refusal {
 	if len(all) == 0 || len(all) > MaxSelectors {
@@ -54,9 +61,7 @@ func checkSelectors(all []*clusterpb.SeriesSelector) *clusterpb.Refusal {
 	size := 0
 	for _, s := range all {
 		size += proto.Size(s)
-		if len(s.GetMatchers()) == 0 || slices.ContainsFunc(s.GetMatchers(), func(m *clusterpb.SeriesMatcher) bool {
-			return m.GetName() == "" || m.GetType() < 0 || int(m.GetType()) >= len(matchOperators)
-		}) {
+		if isMalformed(s) {
 			return Invalid("match[]", "a selector needs at least one matcher, and each matcher a label name and an operator")
 		}
 	}
@@ -78,12 +83,12 @@ func deleteSeries(e *edit, c *clusterpb.DeleteSeries) (uint64, *clusterpb.Refusa
 		CreatedMs: e.timeMs, CreatedBy: e.requester(), FinalMs: min(e.timeMs+e.next.DeletionDelay(), maxTime),
 	}
 	total := 0
-	e.next.WalkTenantsWithData(func(t *clusterpb.Tenant) { total += len(t.GetDeletions().GetRecords()) })
+	e.next.WalkTenantsWithData(func(t *clusterpb.Tenant) { total += countDeletions(t) })
 	const advice = "remove those that are erased with `muster series forget`"
 	switch {
 	case d.GetStartMs() > d.GetEndMs():
 		return 0, Invalid("start", "the start is after the end or in the future: only samples up to now can be deleted")
-	case len(t.GetDeletions().GetRecords()) >= MaxTenantDeletions:
+	case countDeletions(t) >= MaxTenantDeletions:
 		return 0, LimitReached("tenant", "tenant %s has %d deletions, which is the limit: %s", t.GetId(), MaxTenantDeletions, advice)
 	case total >= MaxClusterDeletions:
 		return 0, LimitReached("tenant", "the cluster has %d deletions, which is the limit: %s", MaxClusterDeletions, advice)
@@ -98,6 +103,11 @@ func deleteSeries(e *edit, c *clusterpb.DeleteSeries) (uint64, *clusterpb.Refusa
 	return e.rev, nil
 }
 
+// countDeletions returns the number of a tenant's records that operators have made.
+func countDeletions(t *clusterpb.Tenant) int {
+	return len(t.GetDeletions().GetRecords()) - countExpiries(t)
+}
+
 func indexOfDeletion(all *clusterpb.SeriesDeletions, id uint64) int {
 	return slices.IndexFunc(all.GetRecords(), func(d *clusterpb.SeriesDeletion) bool { return d.GetId() == id })
 }
@@ -110,6 +120,10 @@ func changeDeletion(e *edit, c *clusterpb.ChangeDeletion) (uint64, *clusterpb.Re
 	}
 	next := copyOf(t)
 	all, d := next.GetDeletions(), next.Deletions.Records[i]
+	removes := c.GetAction() == clusterpb.ChangeDeletion_UNDO || c.GetAction() == clusterpb.ChangeDeletion_FORGET
+	if removes && isStepOf(ExpiryRules(t.GetSpec().GetSeriesRetention()), d) {
+		return 0, Unsafe("id", "deletion %d is a step of the series_retention of tenant %s: change that list instead", d.GetId(), t.GetId())
+	}
 	var event string
 	switch action := c.GetAction(); {
 	case action == clusterpb.ChangeDeletion_UNDO && d.GetFinal() != 0:
@@ -133,15 +147,17 @@ func changeDeletion(e *edit, c *clusterpb.ChangeDeletion) (uint64, *clusterpb.Re
 		d.BucketErasedMs, event = e.timeMs, "series erased in the bucket"
 	}
 	e.updateTenantWithData(next)
-	e.setEvent(event, t.GetId(), fmt.Sprintf("deletion %d", d.GetId()))
+	if removes || !IsExpiry(d) { // routine steps would displace other events
+		e.setEvent(event, t.GetId(), fmt.Sprintf("deletion %d", d.GetId()))
+	}
 	return 0, nil
 }
 
 // withDueDeletions returns a copy of the tenant in which each pending deletion whose delay ends by the given time
-// is changed, or nil if there is no such deletion.
+// is changed, or nil if there is no such deletion. It skips expiries.
 func withDueDeletions(t *clusterpb.Tenant, by int64, change func(*clusterpb.SeriesDeletion)) (next *clusterpb.Tenant) {
 	for i, d := range t.GetDeletions().GetRecords() {
-		if d.GetFinal() == 0 && d.GetFinalMs() <= by {
+		if d.GetFinal() == 0 && d.GetFinalMs() <= by && !IsExpiry(d) {
 			if next == nil {
 				next = copyOf(t)
 			}
@@ -199,7 +215,8 @@ func recoverSeriesDeletions(e *edit, l *clusterpb.LostHistory, former *clusterpb
 			d.FinalMs = min(e.timeMs+e.next.DeletionDelay(), maxTime)
 		}
 		switch {
-		case checkSelectors(d.GetSelectors()) != nil:
+		case IsExpiry(d) && (!becameFinal || slices.ContainsFunc(d.GetSelectors(), isMalformed)): // the leader repeats pending steps
+		case !IsExpiry(d) && checkSelectors(d.GetSelectors()) != nil:
 		case i >= 0 && becameFinal && all.Records[i].GetFinal() == 0:
 			all.Records[i] = d
 		case i < 0 && (becameFinal && !known || d.GetId() > max(l.GetAfter(), all.GetReported())):

@@ -66,6 +66,9 @@ func replaceTenantSettings(e *edit, old *clusterpb.Tenant, c *clusterpb.PutTenan
 	was, is := e.next.TenantConfig(old), e.next.TenantConfig(next)
 	next.FormerRetention = e.delayRetention(was.local(), is.local(), old.GetFormerRetention(), c.GetNow())
 	next.FormerBucketRetention = e.delayRetention(was.bucket(), is.bucket(), old.GetFormerBucketRetention(), c.GetNow())
+	if r := e.changeSeriesRetention(old, next); r != nil {
+		return 0, r
+	}
 	next, r := e.applyShardsSetting(next)
 	if r != nil {
 		return 0, r
@@ -94,6 +97,7 @@ func createTenant(e *edit, c *clusterpb.PutTenant) (uint64, *clusterpb.Refusal) 
 		detail = fmt.Sprintf("it ends the delay of the deleted one, incarnation %d", old.GetIncarnation())
 	}
 	e.setFirstShards(t)
+	e.startSeriesRetention(t)
 	e.noteReusedName(t)
 	e.dropTombstone(e.next.Tombstone(c.GetId()))
 	t.Windows = e.recordWindows(t)
@@ -290,5 +294,5 @@ func checkSpec(prefix string, s *clusterpb.TenantSpec) *clusterpb.Refusal {
 		return Invalid(prefix+"durability", "%sdurability %s: want %s or %s", prefix, Quote(d), DurabilityWrite, DurabilityFsync)
 	}
 	return firstRefusal(CheckRelabel(prefix, s.GetRelabel()), checkHA(prefix+"ha.", s.GetHa()), checkShards(prefix, s), checkOTLP(prefix, s.GetOtlp()),
-		checkRuleOptions(prefix+"rules.", s.GetRules()))
+		checkRuleOptions(prefix+"rules.", s.GetRules()), checkSeriesRetention(prefix, s.GetSeriesRetention()))
 }

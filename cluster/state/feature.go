@@ -138,6 +138,10 @@ const (
 	NamedTokens Feature = 9
 	// KeptSplitLabel enables the setting keep_split_label. An older node would write to other series.
 	KeptSplitLabel Feature = 9
+	// SeriesRetention enables the tenant field series_retention, and the deletions that are its steps.
+	SeriesRetention Feature = 9
+	// MetricUse lets nodes claim that a metric is unused. An older node does not record its queries.
+	MetricUse Feature = 9
 )
 
 // Supports reports whether the cluster version enables the feature.
@@ -179,6 +183,7 @@ func (r *requirements) spec(prefix string, s *clusterpb.TenantSpec) {
 	r.needs(ExperimentalFunctions, prefix+"query.experimental_functions", s.GetQuery() != nil)
 	r.needs(SenderGroups, prefix+"ha", s.GetHa() != nil)
 	r.needs(BucketRetention, prefix+"bucket_retention", s != nil && s.BucketRetentionMs != nil)
+	r.needs(SeriesRetention, prefix+"series_retention", s.GetSeriesRetention() != nil)
 	r.needs(Shards, prefix+"shards", s != nil && s.Shards != nil)
 	r.needs(Durability, prefix+"durability", s != nil && s.Durability != nil)
 	r.needs(PromotedScopes, prefix+"otlp.promote_scope_metadata", scopeOption(s) != nil)

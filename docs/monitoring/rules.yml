@@ -144,6 +144,12 @@ groups:
         annotations:
           summary: "a client uses the expired or revoked token {{ $labels.token }}{{ with $labels.name }} ({{ . }}){{ end }} of {{ $labels.tenant }}, and senders drop such samples: muster cluster status"
           runbook_url: http://{{ range query "topk(1, up{job=~'muster.*'})" }}{{ .Labels.instance }}{{ end }}/docs/runbooks.md#mustertokenrefused
+      - alert: MusterSeriesRetentionShortened
+        expr: max by (job) (muster_series_retention_shortened_tenants) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "a shortened or restored series_retention will soon erase samples of {{ $value }} tenants for good: muster cluster status"
+          runbook_url: http://{{ range query "topk(1, up{job=~'muster.*'})" }}{{ .Labels.instance }}{{ end }}/docs/runbooks.md#musterseriesretentionshortened
       - alert: MusterTenantNearLimit
         expr: max by (job, tenant, limit) (muster_tenant_limit_used_ratio) > 0.8
         for: 15m

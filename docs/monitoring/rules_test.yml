@@ -266,6 +266,22 @@ tests:
       - eval_time: 25m
         alertname: MusterTokenRefused
 
+  - name: a shortened series_retention warns until it is final
+    interval: 1m
+    input_series:
+      - {series: 'muster_series_retention_shortened_tenants{job="muster", instance="n1"}', values: 0x4 2x10 0x10}
+      - {series: 'up{job="muster", instance="n1"}', values: 1x30}
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: MusterSeriesRetentionShortened
+      - eval_time: 10m
+        alertname: MusterSeriesRetentionShortened
+        exp_alerts:
+          - exp_labels: {severity: warning, job: muster}
+            exp_annotations: {summary: "a shortened or restored series_retention will soon erase samples of 2 tenants for good: muster cluster status", runbook_url: "http://n1/docs/runbooks.md#musterseriesretentionshortened"}
+      - eval_time: 20m
+        alertname: MusterSeriesRetentionShortened
+
   - name: tolerated faults are warnings, and a cluster without a leader pages once
     interval: 1m
     input_series:

@@ -542,7 +542,7 @@ func (x SeriesMatcher_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SeriesMatcher_Type.Descriptor instead.
 func (SeriesMatcher_Type) EnumDescriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{13, 0}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{16, 0}
 }
 
 // Member is a node of the cluster, identified by name and incarnation.
@@ -1720,9 +1720,13 @@ type Tenant struct {
 	// Omitted until series are deleted. Requires cluster version 6.
 	Deletions *SeriesDeletions `protobuf:"bytes,122,opt,name=deletions,proto3" json:"deletions,omitempty"`
 	// Revision at which a rule file was last changed or deleted; 0 if never. Requires cluster version 7.
-	RulesVersion  uint64 `protobuf:"varint,130,opt,name=rules_version,json=rulesVersion,proto3" json:"rules_version,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	RulesVersion uint64 `protobuf:"varint,130,opt,name=rules_version,json=rulesVersion,proto3" json:"rules_version,omitempty"`
+	// Omitted unless a shorter series_retention can still be undone. Requires cluster version 9.
+	SeriesRetentionChange *SeriesRetentionChange `protobuf:"bytes,131,opt,name=series_retention_change,json=seriesRetentionChange,proto3" json:"series_retention_change,omitempty"`
+	// Revision at which an operator last changed series_retention; 0 if never. Requires cluster version 9.
+	SeriesRetentionVersion uint64 `protobuf:"varint,132,opt,name=series_retention_version,json=seriesRetentionVersion,proto3" json:"series_retention_version,omitempty"`
+	unknownFields          protoimpl.UnknownFields
+	sizeCache              protoimpl.SizeCache
 }
 
 func (x *Tenant) Reset() {
@@ -1930,6 +1934,198 @@ func (x *Tenant) GetRulesVersion() uint64 {
 	return 0
 }
 
+func (x *Tenant) GetSeriesRetentionChange() *SeriesRetentionChange {
+	if x != nil {
+		return x.SeriesRetentionChange
+	}
+	return nil
+}
+
+func (x *Tenant) GetSeriesRetentionVersion() uint64 {
+	if x != nil {
+		return x.SeriesRetentionVersion
+	}
+	return 0
+}
+
+// SeriesRetention lists how long series are kept. The first matching rule applies.
+type SeriesRetention struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Rules         []*SeriesRetentionRule `protobuf:"bytes,1,rep,name=rules,proto3" json:"rules,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SeriesRetention) Reset() {
+	*x = SeriesRetention{}
+	mi := &file_clusterpb_state_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SeriesRetention) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SeriesRetention) ProtoMessage() {}
+
+func (x *SeriesRetention) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_state_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SeriesRetention.ProtoReflect.Descriptor instead.
+func (*SeriesRetention) Descriptor() ([]byte, []int) {
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *SeriesRetention) GetRules() []*SeriesRetentionRule {
+	if x != nil {
+		return x.Rules
+	}
+	return nil
+}
+
+type SeriesRetentionRule struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Omitted in a last rule that matches all series.
+	Match         *SeriesSelector `protobuf:"bytes,1,opt,name=match,proto3" json:"match,omitempty"`
+	KeepMs        int64           `protobuf:"varint,2,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SeriesRetentionRule) Reset() {
+	*x = SeriesRetentionRule{}
+	mi := &file_clusterpb_state_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SeriesRetentionRule) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SeriesRetentionRule) ProtoMessage() {}
+
+func (x *SeriesRetentionRule) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_state_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SeriesRetentionRule.ProtoReflect.Descriptor instead.
+func (*SeriesRetentionRule) Descriptor() ([]byte, []int) {
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *SeriesRetentionRule) GetMatch() *SeriesSelector {
+	if x != nil {
+		return x.Match
+	}
+	return nil
+}
+
+func (x *SeriesRetentionRule) GetKeepMs() int64 {
+	if x != nil {
+		return x.KeepMs
+	}
+	return 0
+}
+
+// SeriesRetentionChange is the period in which a SeriesRetention hides samples, but erases none.
+type SeriesRetentionChange struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The last list that was in force, unless the cluster has been restored since.
+	Former   *SeriesRetention `protobuf:"bytes,1,opt,name=former,proto3" json:"former,omitempty"`
+	Restored bool             `protobuf:"varint,2,opt,name=restored,proto3" json:"restored,omitempty"`
+	// Unix milliseconds.
+	SinceMs int64 `protobuf:"varint,3,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	UntilMs int64 `protobuf:"varint,4,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
+	// The tenant's retention beside the former list; 0 is unlimited.
+	FormerRetentionMs int64 `protobuf:"varint,5,opt,name=former_retention_ms,json=formerRetentionMs,proto3" json:"former_retention_ms,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *SeriesRetentionChange) Reset() {
+	*x = SeriesRetentionChange{}
+	mi := &file_clusterpb_state_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SeriesRetentionChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SeriesRetentionChange) ProtoMessage() {}
+
+func (x *SeriesRetentionChange) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_state_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SeriesRetentionChange.ProtoReflect.Descriptor instead.
+func (*SeriesRetentionChange) Descriptor() ([]byte, []int) {
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *SeriesRetentionChange) GetFormer() *SeriesRetention {
+	if x != nil {
+		return x.Former
+	}
+	return nil
+}
+
+func (x *SeriesRetentionChange) GetRestored() bool {
+	if x != nil {
+		return x.Restored
+	}
+	return false
+}
+
+func (x *SeriesRetentionChange) GetSinceMs() int64 {
+	if x != nil {
+		return x.SinceMs
+	}
+	return 0
+}
+
+func (x *SeriesRetentionChange) GetUntilMs() int64 {
+	if x != nil {
+		return x.UntilMs
+	}
+	return 0
+}
+
+func (x *SeriesRetentionChange) GetFormerRetentionMs() int64 {
+	if x != nil {
+		return x.FormerRetentionMs
+	}
+	return 0
+}
+
 // SeriesDeletions holds the records that hide some of a tenant's samples.
 type SeriesDeletions struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1938,14 +2134,16 @@ type SeriesDeletions struct {
 	// Revision at which a record was last added or removed.
 	Revision uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
 	// The highest revision of a change to the records that a node has reported after a cluster recovery.
-	Reported      uint64 `protobuf:"varint,3,opt,name=reported,proto3" json:"reported,omitempty"`
+	Reported uint64 `protobuf:"varint,3,opt,name=reported,proto3" json:"reported,omitempty"`
+	// If revision is the ID of a step of series_retention, the revision of the last other change. Requires cluster version 9.
+	StepsAfter    uint64 `protobuf:"varint,4,opt,name=steps_after,json=stepsAfter,proto3" json:"steps_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SeriesDeletions) Reset() {
 	*x = SeriesDeletions{}
-	mi := &file_clusterpb_state_proto_msgTypes[10]
+	mi := &file_clusterpb_state_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1957,7 +2155,7 @@ func (x *SeriesDeletions) String() string {
 func (*SeriesDeletions) ProtoMessage() {}
 
 func (x *SeriesDeletions) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[10]
+	mi := &file_clusterpb_state_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1970,7 +2168,7 @@ func (x *SeriesDeletions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeriesDeletions.ProtoReflect.Descriptor instead.
 func (*SeriesDeletions) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{10}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SeriesDeletions) GetRecords() []*SeriesDeletion {
@@ -1994,6 +2192,13 @@ func (x *SeriesDeletions) GetReported() uint64 {
 	return 0
 }
 
+func (x *SeriesDeletions) GetStepsAfter() uint64 {
+	if x != nil {
+		return x.StepsAfter
+	}
+	return 0
+}
+
 // SeriesDeletion selects deleted samples. Times are Unix milliseconds.
 type SeriesDeletion struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2013,13 +2218,15 @@ type SeriesDeletion struct {
 	// When the samples were found to be erased on all members and in the bucket; 0 until then.
 	NodesErasedMs  int64 `protobuf:"varint,9,opt,name=nodes_erased_ms,json=nodesErasedMs,proto3" json:"nodes_erased_ms,omitempty"`
 	BucketErasedMs int64 `protobuf:"varint,10,opt,name=bucket_erased_ms,json=bucketErasedMs,proto3" json:"bucket_erased_ms,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The keep of the SeriesRetentionRule whose step this record is; 0 for an operator's deletion. Requires cluster version 9.
+	KeepMs        int64 `protobuf:"varint,11,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SeriesDeletion) Reset() {
 	*x = SeriesDeletion{}
-	mi := &file_clusterpb_state_proto_msgTypes[11]
+	mi := &file_clusterpb_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2031,7 +2238,7 @@ func (x *SeriesDeletion) String() string {
 func (*SeriesDeletion) ProtoMessage() {}
 
 func (x *SeriesDeletion) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[11]
+	mi := &file_clusterpb_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2044,7 +2251,7 @@ func (x *SeriesDeletion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeriesDeletion.ProtoReflect.Descriptor instead.
 func (*SeriesDeletion) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{11}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SeriesDeletion) GetId() uint64 {
@@ -2117,6 +2324,13 @@ func (x *SeriesDeletion) GetBucketErasedMs() int64 {
 	return 0
 }
 
+func (x *SeriesDeletion) GetKeepMs() int64 {
+	if x != nil {
+		return x.KeepMs
+	}
+	return 0
+}
+
 // SeriesSelector is a parsed selector, so that its meaning does not depend on the PromQL parser.
 type SeriesSelector struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2127,7 +2341,7 @@ type SeriesSelector struct {
 
 func (x *SeriesSelector) Reset() {
 	*x = SeriesSelector{}
-	mi := &file_clusterpb_state_proto_msgTypes[12]
+	mi := &file_clusterpb_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2139,7 +2353,7 @@ func (x *SeriesSelector) String() string {
 func (*SeriesSelector) ProtoMessage() {}
 
 func (x *SeriesSelector) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[12]
+	mi := &file_clusterpb_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2152,7 +2366,7 @@ func (x *SeriesSelector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeriesSelector.ProtoReflect.Descriptor instead.
 func (*SeriesSelector) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{12}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SeriesSelector) GetMatchers() []*SeriesMatcher {
@@ -2174,7 +2388,7 @@ type SeriesMatcher struct {
 
 func (x *SeriesMatcher) Reset() {
 	*x = SeriesMatcher{}
-	mi := &file_clusterpb_state_proto_msgTypes[13]
+	mi := &file_clusterpb_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2186,7 +2400,7 @@ func (x *SeriesMatcher) String() string {
 func (*SeriesMatcher) ProtoMessage() {}
 
 func (x *SeriesMatcher) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[13]
+	mi := &file_clusterpb_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2199,7 +2413,7 @@ func (x *SeriesMatcher) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeriesMatcher.ProtoReflect.Descriptor instead.
 func (*SeriesMatcher) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{13}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SeriesMatcher) GetType() SeriesMatcher_Type {
@@ -2235,7 +2449,7 @@ type BucketLoss struct {
 
 func (x *BucketLoss) Reset() {
 	*x = BucketLoss{}
-	mi := &file_clusterpb_state_proto_msgTypes[14]
+	mi := &file_clusterpb_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2247,7 +2461,7 @@ func (x *BucketLoss) String() string {
 func (*BucketLoss) ProtoMessage() {}
 
 func (x *BucketLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[14]
+	mi := &file_clusterpb_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2260,7 +2474,7 @@ func (x *BucketLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BucketLoss.ProtoReflect.Descriptor instead.
 func (*BucketLoss) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{14}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *BucketLoss) GetBeginMs() int64 {
@@ -2289,7 +2503,7 @@ type UploadProgress struct {
 
 func (x *UploadProgress) Reset() {
 	*x = UploadProgress{}
-	mi := &file_clusterpb_state_proto_msgTypes[15]
+	mi := &file_clusterpb_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2301,7 +2515,7 @@ func (x *UploadProgress) String() string {
 func (*UploadProgress) ProtoMessage() {}
 
 func (x *UploadProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[15]
+	mi := &file_clusterpb_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2314,7 +2528,7 @@ func (x *UploadProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UploadProgress.ProtoReflect.Descriptor instead.
 func (*UploadProgress) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{15}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *UploadProgress) GetWrittenMs() int64 {
@@ -2349,7 +2563,7 @@ type WindowPeriod struct {
 
 func (x *WindowPeriod) Reset() {
 	*x = WindowPeriod{}
-	mi := &file_clusterpb_state_proto_msgTypes[16]
+	mi := &file_clusterpb_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2361,7 +2575,7 @@ func (x *WindowPeriod) String() string {
 func (*WindowPeriod) ProtoMessage() {}
 
 func (x *WindowPeriod) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[16]
+	mi := &file_clusterpb_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2374,7 +2588,7 @@ func (x *WindowPeriod) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WindowPeriod.ProtoReflect.Descriptor instead.
 func (*WindowPeriod) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{16}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *WindowPeriod) GetPastMs() int64 {
@@ -2428,7 +2642,7 @@ type Drops struct {
 
 func (x *Drops) Reset() {
 	*x = Drops{}
-	mi := &file_clusterpb_state_proto_msgTypes[17]
+	mi := &file_clusterpb_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2440,7 +2654,7 @@ func (x *Drops) String() string {
 func (*Drops) ProtoMessage() {}
 
 func (x *Drops) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[17]
+	mi := &file_clusterpb_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2453,7 +2667,7 @@ func (x *Drops) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drops.ProtoReflect.Descriptor instead.
 func (*Drops) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{17}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Drops) GetBeforeMs() int64 {
@@ -2491,7 +2705,7 @@ type FormerRetention struct {
 
 func (x *FormerRetention) Reset() {
 	*x = FormerRetention{}
-	mi := &file_clusterpb_state_proto_msgTypes[18]
+	mi := &file_clusterpb_state_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2503,7 +2717,7 @@ func (x *FormerRetention) String() string {
 func (*FormerRetention) ProtoMessage() {}
 
 func (x *FormerRetention) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[18]
+	mi := &file_clusterpb_state_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2516,7 +2730,7 @@ func (x *FormerRetention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormerRetention.ProtoReflect.Descriptor instead.
 func (*FormerRetention) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{18}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *FormerRetention) GetRetentionMs() int64 {
@@ -2556,7 +2770,7 @@ type SenderGroup struct {
 
 func (x *SenderGroup) Reset() {
 	*x = SenderGroup{}
-	mi := &file_clusterpb_state_proto_msgTypes[19]
+	mi := &file_clusterpb_state_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2568,7 +2782,7 @@ func (x *SenderGroup) String() string {
 func (*SenderGroup) ProtoMessage() {}
 
 func (x *SenderGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[19]
+	mi := &file_clusterpb_state_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2581,7 +2795,7 @@ func (x *SenderGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SenderGroup.ProtoReflect.Descriptor instead.
 func (*SenderGroup) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{19}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SenderGroup) GetName() string {
@@ -2655,14 +2869,16 @@ type TenantSpec struct {
 	// "write" or "fsync": what a replica does before it acknowledges samples. Requires cluster version 6.
 	Durability *string `protobuf:"bytes,116,opt,name=durability,proto3,oneof" json:"durability,omitempty"`
 	// Requires cluster version 7.
-	Rules         *RuleOptions `protobuf:"bytes,117,opt,name=rules,proto3" json:"rules,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Rules *RuleOptions `protobuf:"bytes,117,opt,name=rules,proto3" json:"rules,omitempty"`
+	// Never empty, and not allowed in the defaults. Requires cluster version 9.
+	SeriesRetention *SeriesRetention `protobuf:"bytes,118,opt,name=series_retention,json=seriesRetention,proto3" json:"series_retention,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *TenantSpec) Reset() {
 	*x = TenantSpec{}
-	mi := &file_clusterpb_state_proto_msgTypes[20]
+	mi := &file_clusterpb_state_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2674,7 +2890,7 @@ func (x *TenantSpec) String() string {
 func (*TenantSpec) ProtoMessage() {}
 
 func (x *TenantSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[20]
+	mi := &file_clusterpb_state_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2687,7 +2903,7 @@ func (x *TenantSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantSpec.ProtoReflect.Descriptor instead.
 func (*TenantSpec) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{20}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TenantSpec) GetRetentionMs() int64 {
@@ -2781,6 +2997,13 @@ func (x *TenantSpec) GetRules() *RuleOptions {
 	return nil
 }
 
+func (x *TenantSpec) GetSeriesRetention() *SeriesRetention {
+	if x != nil {
+		return x.SeriesRetention
+	}
+	return nil
+}
+
 // RuleOptions configures a tenant's recording and alerting rules. Each absent field uses its default.
 type RuleOptions struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2800,7 +3023,7 @@ type RuleOptions struct {
 
 func (x *RuleOptions) Reset() {
 	*x = RuleOptions{}
-	mi := &file_clusterpb_state_proto_msgTypes[21]
+	mi := &file_clusterpb_state_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2812,7 +3035,7 @@ func (x *RuleOptions) String() string {
 func (*RuleOptions) ProtoMessage() {}
 
 func (x *RuleOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[21]
+	mi := &file_clusterpb_state_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2825,7 +3048,7 @@ func (x *RuleOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RuleOptions.ProtoReflect.Descriptor instead.
 func (*RuleOptions) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{21}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RuleOptions) GetAlertmanager() string {
@@ -2880,7 +3103,7 @@ type ExternalLabels struct {
 
 func (x *ExternalLabels) Reset() {
 	*x = ExternalLabels{}
-	mi := &file_clusterpb_state_proto_msgTypes[22]
+	mi := &file_clusterpb_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2892,7 +3115,7 @@ func (x *ExternalLabels) String() string {
 func (*ExternalLabels) ProtoMessage() {}
 
 func (x *ExternalLabels) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[22]
+	mi := &file_clusterpb_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2905,7 +3128,7 @@ func (x *ExternalLabels) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExternalLabels.ProtoReflect.Descriptor instead.
 func (*ExternalLabels) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{22}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ExternalLabels) GetLabels() []*ExternalLabel {
@@ -2925,7 +3148,7 @@ type ExternalLabel struct {
 
 func (x *ExternalLabel) Reset() {
 	*x = ExternalLabel{}
-	mi := &file_clusterpb_state_proto_msgTypes[23]
+	mi := &file_clusterpb_state_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2937,7 +3160,7 @@ func (x *ExternalLabel) String() string {
 func (*ExternalLabel) ProtoMessage() {}
 
 func (x *ExternalLabel) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[23]
+	mi := &file_clusterpb_state_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2950,7 +3173,7 @@ func (x *ExternalLabel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExternalLabel.ProtoReflect.Descriptor instead.
 func (*ExternalLabel) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{23}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ExternalLabel) GetName() string {
@@ -2990,7 +3213,7 @@ type RuleFile struct {
 
 func (x *RuleFile) Reset() {
 	*x = RuleFile{}
-	mi := &file_clusterpb_state_proto_msgTypes[24]
+	mi := &file_clusterpb_state_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3002,7 +3225,7 @@ func (x *RuleFile) String() string {
 func (*RuleFile) ProtoMessage() {}
 
 func (x *RuleFile) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[24]
+	mi := &file_clusterpb_state_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3015,7 +3238,7 @@ func (x *RuleFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RuleFile.ProtoReflect.Descriptor instead.
 func (*RuleFile) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{24}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RuleFile) GetTenant() string {
@@ -3102,7 +3325,7 @@ type Fsync struct {
 
 func (x *Fsync) Reset() {
 	*x = Fsync{}
-	mi := &file_clusterpb_state_proto_msgTypes[25]
+	mi := &file_clusterpb_state_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3114,7 +3337,7 @@ func (x *Fsync) String() string {
 func (*Fsync) ProtoMessage() {}
 
 func (x *Fsync) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[25]
+	mi := &file_clusterpb_state_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3127,7 +3350,7 @@ func (x *Fsync) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fsync.ProtoReflect.Descriptor instead.
 func (*Fsync) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{25}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Fsync) GetRevision() uint64 {
@@ -3166,7 +3389,7 @@ type OTLPOptions struct {
 
 func (x *OTLPOptions) Reset() {
 	*x = OTLPOptions{}
-	mi := &file_clusterpb_state_proto_msgTypes[26]
+	mi := &file_clusterpb_state_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3178,7 +3401,7 @@ func (x *OTLPOptions) String() string {
 func (*OTLPOptions) ProtoMessage() {}
 
 func (x *OTLPOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[26]
+	mi := &file_clusterpb_state_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3191,7 +3414,7 @@ func (x *OTLPOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OTLPOptions.ProtoReflect.Descriptor instead.
 func (*OTLPOptions) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{26}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *OTLPOptions) GetPromoteResourceAttributes() []string {
@@ -3231,7 +3454,7 @@ type HAOptions struct {
 
 func (x *HAOptions) Reset() {
 	*x = HAOptions{}
-	mi := &file_clusterpb_state_proto_msgTypes[27]
+	mi := &file_clusterpb_state_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3243,7 +3466,7 @@ func (x *HAOptions) String() string {
 func (*HAOptions) ProtoMessage() {}
 
 func (x *HAOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[27]
+	mi := &file_clusterpb_state_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3256,7 +3479,7 @@ func (x *HAOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HAOptions.ProtoReflect.Descriptor instead.
 func (*HAOptions) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{27}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *HAOptions) GetEnabled() bool {
@@ -3306,7 +3529,7 @@ type QueryOptions struct {
 
 func (x *QueryOptions) Reset() {
 	*x = QueryOptions{}
-	mi := &file_clusterpb_state_proto_msgTypes[28]
+	mi := &file_clusterpb_state_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3318,7 +3541,7 @@ func (x *QueryOptions) String() string {
 func (*QueryOptions) ProtoMessage() {}
 
 func (x *QueryOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[28]
+	mi := &file_clusterpb_state_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3331,7 +3554,7 @@ func (x *QueryOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryOptions.ProtoReflect.Descriptor instead.
 func (*QueryOptions) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{28}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *QueryOptions) GetExperimentalFunctions() bool {
@@ -3352,7 +3575,7 @@ type RelabelRules struct {
 
 func (x *RelabelRules) Reset() {
 	*x = RelabelRules{}
-	mi := &file_clusterpb_state_proto_msgTypes[29]
+	mi := &file_clusterpb_state_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3364,7 +3587,7 @@ func (x *RelabelRules) String() string {
 func (*RelabelRules) ProtoMessage() {}
 
 func (x *RelabelRules) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[29]
+	mi := &file_clusterpb_state_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3377,7 +3600,7 @@ func (x *RelabelRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelabelRules.ProtoReflect.Descriptor instead.
 func (*RelabelRules) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{29}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RelabelRules) GetRules() []*RelabelRule {
@@ -3403,7 +3626,7 @@ type RelabelRule struct {
 
 func (x *RelabelRule) Reset() {
 	*x = RelabelRule{}
-	mi := &file_clusterpb_state_proto_msgTypes[30]
+	mi := &file_clusterpb_state_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3415,7 +3638,7 @@ func (x *RelabelRule) String() string {
 func (*RelabelRule) ProtoMessage() {}
 
 func (x *RelabelRule) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[30]
+	mi := &file_clusterpb_state_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3428,7 +3651,7 @@ func (x *RelabelRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelabelRule.ProtoReflect.Descriptor instead.
 func (*RelabelRule) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{30}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RelabelRule) GetSourceLabels() []string {
@@ -3502,7 +3725,7 @@ type Limits struct {
 
 func (x *Limits) Reset() {
 	*x = Limits{}
-	mi := &file_clusterpb_state_proto_msgTypes[31]
+	mi := &file_clusterpb_state_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3514,7 +3737,7 @@ func (x *Limits) String() string {
 func (*Limits) ProtoMessage() {}
 
 func (x *Limits) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[31]
+	mi := &file_clusterpb_state_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3527,7 +3750,7 @@ func (x *Limits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limits.ProtoReflect.Descriptor instead.
 func (*Limits) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{31}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Limits) GetActiveSeries() int64 {
@@ -3635,7 +3858,7 @@ type Route struct {
 
 func (x *Route) Reset() {
 	*x = Route{}
-	mi := &file_clusterpb_state_proto_msgTypes[32]
+	mi := &file_clusterpb_state_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3647,7 +3870,7 @@ func (x *Route) String() string {
 func (*Route) ProtoMessage() {}
 
 func (x *Route) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[32]
+	mi := &file_clusterpb_state_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3660,7 +3883,7 @@ func (x *Route) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Route.ProtoReflect.Descriptor instead.
 func (*Route) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{32}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Route) GetRing() uint64 {
@@ -3742,7 +3965,7 @@ type TenantToken struct {
 
 func (x *TenantToken) Reset() {
 	*x = TenantToken{}
-	mi := &file_clusterpb_state_proto_msgTypes[33]
+	mi := &file_clusterpb_state_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3754,7 +3977,7 @@ func (x *TenantToken) String() string {
 func (*TenantToken) ProtoMessage() {}
 
 func (x *TenantToken) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[33]
+	mi := &file_clusterpb_state_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3767,7 +3990,7 @@ func (x *TenantToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantToken.ProtoReflect.Descriptor instead.
 func (*TenantToken) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{33}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *TenantToken) GetId() string {
@@ -3845,7 +4068,7 @@ type CoveredTenant struct {
 
 func (x *CoveredTenant) Reset() {
 	*x = CoveredTenant{}
-	mi := &file_clusterpb_state_proto_msgTypes[34]
+	mi := &file_clusterpb_state_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3857,7 +4080,7 @@ func (x *CoveredTenant) String() string {
 func (*CoveredTenant) ProtoMessage() {}
 
 func (x *CoveredTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[34]
+	mi := &file_clusterpb_state_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3870,7 +4093,7 @@ func (x *CoveredTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoveredTenant.ProtoReflect.Descriptor instead.
 func (*CoveredTenant) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{34}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *CoveredTenant) GetId() string {
@@ -3909,7 +4132,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_clusterpb_state_proto_msgTypes[35]
+	mi := &file_clusterpb_state_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3921,7 +4144,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[35]
+	mi := &file_clusterpb_state_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3934,7 +4157,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{35}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Tombstone) GetTenant() string {
@@ -4019,7 +4242,7 @@ type Purge struct {
 
 func (x *Purge) Reset() {
 	*x = Purge{}
-	mi := &file_clusterpb_state_proto_msgTypes[36]
+	mi := &file_clusterpb_state_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4031,7 +4254,7 @@ func (x *Purge) String() string {
 func (*Purge) ProtoMessage() {}
 
 func (x *Purge) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[36]
+	mi := &file_clusterpb_state_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4044,7 +4267,7 @@ func (x *Purge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purge.ProtoReflect.Descriptor instead.
 func (*Purge) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{36}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Purge) GetTenant() string {
@@ -4115,7 +4338,7 @@ type OtherBlocks struct {
 
 func (x *OtherBlocks) Reset() {
 	*x = OtherBlocks{}
-	mi := &file_clusterpb_state_proto_msgTypes[37]
+	mi := &file_clusterpb_state_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4127,7 +4350,7 @@ func (x *OtherBlocks) String() string {
 func (*OtherBlocks) ProtoMessage() {}
 
 func (x *OtherBlocks) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[37]
+	mi := &file_clusterpb_state_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4140,7 +4363,7 @@ func (x *OtherBlocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OtherBlocks.ProtoReflect.Descriptor instead.
 func (*OtherBlocks) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{37}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *OtherBlocks) GetReplica() string {
@@ -4200,7 +4423,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_clusterpb_state_proto_msgTypes[38]
+	mi := &file_clusterpb_state_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4212,7 +4435,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[38]
+	mi := &file_clusterpb_state_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4225,7 +4448,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{38}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Settings) GetDefaultTenant() string {
@@ -4413,7 +4636,7 @@ type LabelNames struct {
 
 func (x *LabelNames) Reset() {
 	*x = LabelNames{}
-	mi := &file_clusterpb_state_proto_msgTypes[39]
+	mi := &file_clusterpb_state_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4425,7 +4648,7 @@ func (x *LabelNames) String() string {
 func (*LabelNames) ProtoMessage() {}
 
 func (x *LabelNames) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[39]
+	mi := &file_clusterpb_state_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4438,7 +4661,7 @@ func (x *LabelNames) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LabelNames.ProtoReflect.Descriptor instead.
 func (*LabelNames) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{39}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *LabelNames) GetNames() []string {
@@ -4473,7 +4696,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_clusterpb_state_proto_msgTypes[40]
+	mi := &file_clusterpb_state_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4485,7 +4708,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[40]
+	mi := &file_clusterpb_state_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4498,7 +4721,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{40}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Token) GetId() string {
@@ -4589,7 +4812,7 @@ type TokenUse struct {
 
 func (x *TokenUse) Reset() {
 	*x = TokenUse{}
-	mi := &file_clusterpb_state_proto_msgTypes[41]
+	mi := &file_clusterpb_state_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4601,7 +4824,7 @@ func (x *TokenUse) String() string {
 func (*TokenUse) ProtoMessage() {}
 
 func (x *TokenUse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[41]
+	mi := &file_clusterpb_state_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4614,7 +4837,7 @@ func (x *TokenUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenUse.ProtoReflect.Descriptor instead.
 func (*TokenUse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{41}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *TokenUse) GetName() string {
@@ -4650,7 +4873,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_clusterpb_state_proto_msgTypes[42]
+	mi := &file_clusterpb_state_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4662,7 +4885,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[42]
+	mi := &file_clusterpb_state_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4675,7 +4898,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{42}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Event) GetRevision() uint64 {
@@ -4746,7 +4969,7 @@ type FieldChange struct {
 
 func (x *FieldChange) Reset() {
 	*x = FieldChange{}
-	mi := &file_clusterpb_state_proto_msgTypes[43]
+	mi := &file_clusterpb_state_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4758,7 +4981,7 @@ func (x *FieldChange) String() string {
 func (*FieldChange) ProtoMessage() {}
 
 func (x *FieldChange) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[43]
+	mi := &file_clusterpb_state_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4771,7 +4994,7 @@ func (x *FieldChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FieldChange.ProtoReflect.Descriptor instead.
 func (*FieldChange) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{43}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *FieldChange) GetField() string {
@@ -4815,7 +5038,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_clusterpb_state_proto_msgTypes[44]
+	mi := &file_clusterpb_state_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4827,7 +5050,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[44]
+	mi := &file_clusterpb_state_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4840,7 +5063,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{44}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Request) GetId() []byte {
@@ -4953,7 +5176,7 @@ type Cluster struct {
 
 func (x *Cluster) Reset() {
 	*x = Cluster{}
-	mi := &file_clusterpb_state_proto_msgTypes[45]
+	mi := &file_clusterpb_state_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4965,7 +5188,7 @@ func (x *Cluster) String() string {
 func (*Cluster) ProtoMessage() {}
 
 func (x *Cluster) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[45]
+	mi := &file_clusterpb_state_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4978,7 +5201,7 @@ func (x *Cluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cluster.ProtoReflect.Descriptor instead.
 func (*Cluster) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{45}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Cluster) GetName() string {
@@ -5147,7 +5370,7 @@ type WithdrawnLoss struct {
 
 func (x *WithdrawnLoss) Reset() {
 	*x = WithdrawnLoss{}
-	mi := &file_clusterpb_state_proto_msgTypes[46]
+	mi := &file_clusterpb_state_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5159,7 +5382,7 @@ func (x *WithdrawnLoss) String() string {
 func (*WithdrawnLoss) ProtoMessage() {}
 
 func (x *WithdrawnLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[46]
+	mi := &file_clusterpb_state_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5172,7 +5395,7 @@ func (x *WithdrawnLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WithdrawnLoss.ProtoReflect.Descriptor instead.
 func (*WithdrawnLoss) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{46}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *WithdrawnLoss) GetBlock() string {
@@ -5215,7 +5438,7 @@ type BucketClaim struct {
 
 func (x *BucketClaim) Reset() {
 	*x = BucketClaim{}
-	mi := &file_clusterpb_state_proto_msgTypes[47]
+	mi := &file_clusterpb_state_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5227,7 +5450,7 @@ func (x *BucketClaim) String() string {
 func (*BucketClaim) ProtoMessage() {}
 
 func (x *BucketClaim) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[47]
+	mi := &file_clusterpb_state_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5240,7 +5463,7 @@ func (x *BucketClaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BucketClaim.ProtoReflect.Descriptor instead.
 func (*BucketClaim) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{47}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *BucketClaim) GetInstance() int64 {
@@ -5320,7 +5543,7 @@ type OtherInstance struct {
 
 func (x *OtherInstance) Reset() {
 	*x = OtherInstance{}
-	mi := &file_clusterpb_state_proto_msgTypes[48]
+	mi := &file_clusterpb_state_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5332,7 +5555,7 @@ func (x *OtherInstance) String() string {
 func (*OtherInstance) ProtoMessage() {}
 
 func (x *OtherInstance) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[48]
+	mi := &file_clusterpb_state_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5345,7 +5568,7 @@ func (x *OtherInstance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OtherInstance.ProtoReflect.Descriptor instead.
 func (*OtherInstance) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{48}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *OtherInstance) GetRenewal() string {
@@ -5381,7 +5604,7 @@ type RetentionRaise struct {
 
 func (x *RetentionRaise) Reset() {
 	*x = RetentionRaise{}
-	mi := &file_clusterpb_state_proto_msgTypes[49]
+	mi := &file_clusterpb_state_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5393,7 +5616,7 @@ func (x *RetentionRaise) String() string {
 func (*RetentionRaise) ProtoMessage() {}
 
 func (x *RetentionRaise) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[49]
+	mi := &file_clusterpb_state_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5406,7 +5629,7 @@ func (x *RetentionRaise) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionRaise.ProtoReflect.Descriptor instead.
 func (*RetentionRaise) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{49}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RetentionRaise) GetRevision() uint64 {
@@ -5445,7 +5668,7 @@ type AcceptedLoss struct {
 
 func (x *AcceptedLoss) Reset() {
 	*x = AcceptedLoss{}
-	mi := &file_clusterpb_state_proto_msgTypes[50]
+	mi := &file_clusterpb_state_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5457,7 +5680,7 @@ func (x *AcceptedLoss) String() string {
 func (*AcceptedLoss) ProtoMessage() {}
 
 func (x *AcceptedLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[50]
+	mi := &file_clusterpb_state_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5470,7 +5693,7 @@ func (x *AcceptedLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptedLoss.ProtoReflect.Descriptor instead.
 func (*AcceptedLoss) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{50}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *AcceptedLoss) GetRing() uint64 {
@@ -5536,7 +5759,7 @@ type LatePeriod struct {
 
 func (x *LatePeriod) Reset() {
 	*x = LatePeriod{}
-	mi := &file_clusterpb_state_proto_msgTypes[51]
+	mi := &file_clusterpb_state_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5548,7 +5771,7 @@ func (x *LatePeriod) String() string {
 func (*LatePeriod) ProtoMessage() {}
 
 func (x *LatePeriod) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[51]
+	mi := &file_clusterpb_state_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5561,7 +5784,7 @@ func (x *LatePeriod) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatePeriod.ProtoReflect.Descriptor instead.
 func (*LatePeriod) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{51}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *LatePeriod) GetBeginMs() int64 {
@@ -5607,7 +5830,7 @@ type LostHistory struct {
 
 func (x *LostHistory) Reset() {
 	*x = LostHistory{}
-	mi := &file_clusterpb_state_proto_msgTypes[52]
+	mi := &file_clusterpb_state_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5619,7 +5842,7 @@ func (x *LostHistory) String() string {
 func (*LostHistory) ProtoMessage() {}
 
 func (x *LostHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[52]
+	mi := &file_clusterpb_state_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5632,7 +5855,7 @@ func (x *LostHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostHistory.ProtoReflect.Descriptor instead.
 func (*LostHistory) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{52}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *LostHistory) GetAfter() uint64 {
@@ -5698,7 +5921,7 @@ type FormerStore struct {
 
 func (x *FormerStore) Reset() {
 	*x = FormerStore{}
-	mi := &file_clusterpb_state_proto_msgTypes[53]
+	mi := &file_clusterpb_state_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5710,7 +5933,7 @@ func (x *FormerStore) String() string {
 func (*FormerStore) ProtoMessage() {}
 
 func (x *FormerStore) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[53]
+	mi := &file_clusterpb_state_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5723,7 +5946,7 @@ func (x *FormerStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormerStore.ProtoReflect.Descriptor instead.
 func (*FormerStore) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{53}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *FormerStore) GetNumber() uint32 {
@@ -5758,7 +5981,7 @@ type LostTenant struct {
 
 func (x *LostTenant) Reset() {
 	*x = LostTenant{}
-	mi := &file_clusterpb_state_proto_msgTypes[54]
+	mi := &file_clusterpb_state_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5770,7 +5993,7 @@ func (x *LostTenant) String() string {
 func (*LostTenant) ProtoMessage() {}
 
 func (x *LostTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[54]
+	mi := &file_clusterpb_state_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5783,7 +6006,7 @@ func (x *LostTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostTenant.ProtoReflect.Descriptor instead.
 func (*LostTenant) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{54}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *LostTenant) GetId() string {
@@ -5814,7 +6037,7 @@ type CARotation struct {
 
 func (x *CARotation) Reset() {
 	*x = CARotation{}
-	mi := &file_clusterpb_state_proto_msgTypes[55]
+	mi := &file_clusterpb_state_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5826,7 +6049,7 @@ func (x *CARotation) String() string {
 func (*CARotation) ProtoMessage() {}
 
 func (x *CARotation) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[55]
+	mi := &file_clusterpb_state_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5839,7 +6062,7 @@ func (x *CARotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CARotation.ProtoReflect.Descriptor instead.
 func (*CARotation) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{55}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *CARotation) GetRevision() uint64 {
@@ -5887,7 +6110,7 @@ type IssuedCertificate struct {
 
 func (x *IssuedCertificate) Reset() {
 	*x = IssuedCertificate{}
-	mi := &file_clusterpb_state_proto_msgTypes[56]
+	mi := &file_clusterpb_state_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5899,7 +6122,7 @@ func (x *IssuedCertificate) String() string {
 func (*IssuedCertificate) ProtoMessage() {}
 
 func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[56]
+	mi := &file_clusterpb_state_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5912,7 +6135,7 @@ func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedCertificate.ProtoReflect.Descriptor instead.
 func (*IssuedCertificate) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{56}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *IssuedCertificate) GetSerial() string {
@@ -6006,7 +6229,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_clusterpb_state_proto_msgTypes[57]
+	mi := &file_clusterpb_state_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6018,7 +6241,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[57]
+	mi := &file_clusterpb_state_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6031,7 +6254,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{57}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Record) GetOf() isRecord_Of {
@@ -6281,7 +6504,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_clusterpb_state_proto_msgTypes[58]
+	mi := &file_clusterpb_state_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6293,7 +6516,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[58]
+	mi := &file_clusterpb_state_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6306,7 +6529,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{58}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -6334,7 +6557,7 @@ type SnapshotFooter struct {
 
 func (x *SnapshotFooter) Reset() {
 	*x = SnapshotFooter{}
-	mi := &file_clusterpb_state_proto_msgTypes[59]
+	mi := &file_clusterpb_state_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6346,7 +6569,7 @@ func (x *SnapshotFooter) String() string {
 func (*SnapshotFooter) ProtoMessage() {}
 
 func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[59]
+	mi := &file_clusterpb_state_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6359,7 +6582,7 @@ func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFooter.ProtoReflect.Descriptor instead.
 func (*SnapshotFooter) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{59}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *SnapshotFooter) GetRecords() uint64 {
@@ -6496,7 +6719,8 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x06others\x18\v \x03(\rR\x06others\":\n" +
 	"\x06Target\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\rR\x05store\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x04R\brevision\"\xa8\t\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"\xc6\n" +
+	"\n" +
 	"\x06Tenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x124\n" +
@@ -6528,11 +6752,26 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\awindows\x18x \x03(\v2\x1f.muster.cluster.v1.WindowPeriodR\awindows\x12B\n" +
 	"\rbucket_losses\x18y \x03(\v2\x1d.muster.cluster.v1.BucketLossR\fbucketLosses\x12@\n" +
 	"\tdeletions\x18z \x01(\v2\".muster.cluster.v1.SeriesDeletionsR\tdeletions\x12$\n" +
-	"\rrules_version\x18\x82\x01 \x01(\x04R\frulesVersion\"\x86\x01\n" +
+	"\rrules_version\x18\x82\x01 \x01(\x04R\frulesVersion\x12a\n" +
+	"\x17series_retention_change\x18\x83\x01 \x01(\v2(.muster.cluster.v1.SeriesRetentionChangeR\x15seriesRetentionChange\x129\n" +
+	"\x18series_retention_version\x18\x84\x01 \x01(\x04R\x16seriesRetentionVersion\"O\n" +
+	"\x0fSeriesRetention\x12<\n" +
+	"\x05rules\x18\x01 \x03(\v2&.muster.cluster.v1.SeriesRetentionRuleR\x05rules\"g\n" +
+	"\x13SeriesRetentionRule\x127\n" +
+	"\x05match\x18\x01 \x01(\v2!.muster.cluster.v1.SeriesSelectorR\x05match\x12\x17\n" +
+	"\akeep_ms\x18\x02 \x01(\x03R\x06keepMs\"\xd5\x01\n" +
+	"\x15SeriesRetentionChange\x12:\n" +
+	"\x06former\x18\x01 \x01(\v2\".muster.cluster.v1.SeriesRetentionR\x06former\x12\x1a\n" +
+	"\brestored\x18\x02 \x01(\bR\brestored\x12\x19\n" +
+	"\bsince_ms\x18\x03 \x01(\x03R\asinceMs\x12\x19\n" +
+	"\buntil_ms\x18\x04 \x01(\x03R\auntilMs\x12.\n" +
+	"\x13former_retention_ms\x18\x05 \x01(\x03R\x11formerRetentionMs\"\xa7\x01\n" +
 	"\x0fSeriesDeletions\x12;\n" +
 	"\arecords\x18\x01 \x03(\v2!.muster.cluster.v1.SeriesDeletionR\arecords\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x1a\n" +
-	"\breported\x18\x03 \x01(\x04R\breported\"\xd4\x02\n" +
+	"\breported\x18\x03 \x01(\x04R\breported\x12\x1f\n" +
+	"\vsteps_after\x18\x04 \x01(\x04R\n" +
+	"stepsAfter\"\xed\x02\n" +
 	"\x0eSeriesDeletion\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12?\n" +
 	"\tselectors\x18\x02 \x03(\v2!.muster.cluster.v1.SeriesSelectorR\tselectors\x12\x19\n" +
@@ -6546,7 +6785,8 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x05final\x18\b \x01(\x04R\x05final\x12&\n" +
 	"\x0fnodes_erased_ms\x18\t \x01(\x03R\rnodesErasedMs\x12(\n" +
 	"\x10bucket_erased_ms\x18\n" +
-	" \x01(\x03R\x0ebucketErasedMs\"N\n" +
+	" \x01(\x03R\x0ebucketErasedMs\x12\x17\n" +
+	"\akeep_ms\x18\v \x01(\x03R\x06keepMs\"N\n" +
 	"\x0eSeriesSelector\x12<\n" +
 	"\bmatchers\x18\x01 \x03(\v2 .muster.cluster.v1.SeriesMatcherR\bmatchers\"\x9e\x01\n" +
 	"\rSeriesMatcher\x129\n" +
@@ -6586,7 +6826,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x06reason\x18\x04 \x01(\x0e2\x1f.muster.cluster.v1.ChoiceReasonR\x06reason\x12\x1a\n" +
 	"\bprevious\x18\x05 \x01(\tR\bprevious\x12\x17\n" +
 	"\aseen_ms\x18\x06 \x01(\x03R\x06seenMs\x12&\n" +
-	"\x0ffilled_until_ms\x18\a \x01(\x03R\rfilledUntilMs\"\xac\x06\n" +
+	"\x0ffilled_until_ms\x18\a \x01(\x03R\rfilledUntilMs\"\xfb\x06\n" +
 	"\n" +
 	"TenantSpec\x12&\n" +
 	"\fretention_ms\x18\x01 \x01(\x03H\x00R\vretentionMs\x88\x01\x01\x127\n" +
@@ -6603,7 +6843,8 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\n" +
 	"durability\x18t \x01(\tH\x06R\n" +
 	"durability\x88\x01\x01\x124\n" +
-	"\x05rules\x18u \x01(\v2\x1e.muster.cluster.v1.RuleOptionsR\x05rulesB\x0f\n" +
+	"\x05rules\x18u \x01(\v2\x1e.muster.cluster.v1.RuleOptionsR\x05rules\x12M\n" +
+	"\x10series_retention\x18v \x01(\v2\".muster.cluster.v1.SeriesRetentionR\x0fseriesRetentionB\x0f\n" +
 	"\r_retention_msB\x19\n" +
 	"\x17_out_of_order_window_msB\x13\n" +
 	"\x11_future_window_msB\x13\n" +
@@ -7022,78 +7263,81 @@ func file_clusterpb_state_proto_rawDescGZIP() []byte {
 }
 
 var file_clusterpb_state_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 60)
+var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 63)
 var file_clusterpb_state_proto_goTypes = []any{
-	(MemberState)(0),          // 0: muster.cluster.v1.MemberState
-	(MoveCause)(0),            // 1: muster.cluster.v1.MoveCause
-	(WriteQuorum)(0),          // 2: muster.cluster.v1.WriteQuorum
-	(ChoiceReason)(0),         // 3: muster.cluster.v1.ChoiceReason
-	(TenantState)(0),          // 4: muster.cluster.v1.TenantState
-	(StartTimestamps)(0),      // 5: muster.cluster.v1.StartTimestamps
-	(TokenAccess)(0),          // 6: muster.cluster.v1.TokenAccess
-	(TenantAuth)(0),           // 7: muster.cluster.v1.TenantAuth
-	(TokenRole)(0),            // 8: muster.cluster.v1.TokenRole
-	(SeriesMatcher_Type)(0),   // 9: muster.cluster.v1.SeriesMatcher.Type
-	(*Member)(nil),            // 10: muster.cluster.v1.Member
-	(*Departure)(nil),         // 11: muster.cluster.v1.Departure
-	(*RemovedMember)(nil),     // 12: muster.cluster.v1.RemovedMember
-	(*Store)(nil),             // 13: muster.cluster.v1.Store
-	(*Ring)(nil),              // 14: muster.cluster.v1.Ring
-	(*Move)(nil),              // 15: muster.cluster.v1.Move
-	(*Table)(nil),             // 16: muster.cluster.v1.Table
-	(*Epoch)(nil),             // 17: muster.cluster.v1.Epoch
-	(*Target)(nil),            // 18: muster.cluster.v1.Target
-	(*Tenant)(nil),            // 19: muster.cluster.v1.Tenant
-	(*SeriesDeletions)(nil),   // 20: muster.cluster.v1.SeriesDeletions
-	(*SeriesDeletion)(nil),    // 21: muster.cluster.v1.SeriesDeletion
-	(*SeriesSelector)(nil),    // 22: muster.cluster.v1.SeriesSelector
-	(*SeriesMatcher)(nil),     // 23: muster.cluster.v1.SeriesMatcher
-	(*BucketLoss)(nil),        // 24: muster.cluster.v1.BucketLoss
-	(*UploadProgress)(nil),    // 25: muster.cluster.v1.UploadProgress
-	(*WindowPeriod)(nil),      // 26: muster.cluster.v1.WindowPeriod
-	(*Drops)(nil),             // 27: muster.cluster.v1.Drops
-	(*FormerRetention)(nil),   // 28: muster.cluster.v1.FormerRetention
-	(*SenderGroup)(nil),       // 29: muster.cluster.v1.SenderGroup
-	(*TenantSpec)(nil),        // 30: muster.cluster.v1.TenantSpec
-	(*RuleOptions)(nil),       // 31: muster.cluster.v1.RuleOptions
-	(*ExternalLabels)(nil),    // 32: muster.cluster.v1.ExternalLabels
-	(*ExternalLabel)(nil),     // 33: muster.cluster.v1.ExternalLabel
-	(*RuleFile)(nil),          // 34: muster.cluster.v1.RuleFile
-	(*Fsync)(nil),             // 35: muster.cluster.v1.Fsync
-	(*OTLPOptions)(nil),       // 36: muster.cluster.v1.OTLPOptions
-	(*HAOptions)(nil),         // 37: muster.cluster.v1.HAOptions
-	(*QueryOptions)(nil),      // 38: muster.cluster.v1.QueryOptions
-	(*RelabelRules)(nil),      // 39: muster.cluster.v1.RelabelRules
-	(*RelabelRule)(nil),       // 40: muster.cluster.v1.RelabelRule
-	(*Limits)(nil),            // 41: muster.cluster.v1.Limits
-	(*Route)(nil),             // 42: muster.cluster.v1.Route
-	(*TenantToken)(nil),       // 43: muster.cluster.v1.TenantToken
-	(*CoveredTenant)(nil),     // 44: muster.cluster.v1.CoveredTenant
-	(*Tombstone)(nil),         // 45: muster.cluster.v1.Tombstone
-	(*Purge)(nil),             // 46: muster.cluster.v1.Purge
-	(*OtherBlocks)(nil),       // 47: muster.cluster.v1.OtherBlocks
-	(*Settings)(nil),          // 48: muster.cluster.v1.Settings
-	(*LabelNames)(nil),        // 49: muster.cluster.v1.LabelNames
-	(*Token)(nil),             // 50: muster.cluster.v1.Token
-	(*TokenUse)(nil),          // 51: muster.cluster.v1.TokenUse
-	(*Event)(nil),             // 52: muster.cluster.v1.Event
-	(*FieldChange)(nil),       // 53: muster.cluster.v1.FieldChange
-	(*Request)(nil),           // 54: muster.cluster.v1.Request
-	(*Cluster)(nil),           // 55: muster.cluster.v1.Cluster
-	(*WithdrawnLoss)(nil),     // 56: muster.cluster.v1.WithdrawnLoss
-	(*BucketClaim)(nil),       // 57: muster.cluster.v1.BucketClaim
-	(*OtherInstance)(nil),     // 58: muster.cluster.v1.OtherInstance
-	(*RetentionRaise)(nil),    // 59: muster.cluster.v1.RetentionRaise
-	(*AcceptedLoss)(nil),      // 60: muster.cluster.v1.AcceptedLoss
-	(*LatePeriod)(nil),        // 61: muster.cluster.v1.LatePeriod
-	(*LostHistory)(nil),       // 62: muster.cluster.v1.LostHistory
-	(*FormerStore)(nil),       // 63: muster.cluster.v1.FormerStore
-	(*LostTenant)(nil),        // 64: muster.cluster.v1.LostTenant
-	(*CARotation)(nil),        // 65: muster.cluster.v1.CARotation
-	(*IssuedCertificate)(nil), // 66: muster.cluster.v1.IssuedCertificate
-	(*Record)(nil),            // 67: muster.cluster.v1.Record
-	(*SnapshotHeader)(nil),    // 68: muster.cluster.v1.SnapshotHeader
-	(*SnapshotFooter)(nil),    // 69: muster.cluster.v1.SnapshotFooter
+	(MemberState)(0),              // 0: muster.cluster.v1.MemberState
+	(MoveCause)(0),                // 1: muster.cluster.v1.MoveCause
+	(WriteQuorum)(0),              // 2: muster.cluster.v1.WriteQuorum
+	(ChoiceReason)(0),             // 3: muster.cluster.v1.ChoiceReason
+	(TenantState)(0),              // 4: muster.cluster.v1.TenantState
+	(StartTimestamps)(0),          // 5: muster.cluster.v1.StartTimestamps
+	(TokenAccess)(0),              // 6: muster.cluster.v1.TokenAccess
+	(TenantAuth)(0),               // 7: muster.cluster.v1.TenantAuth
+	(TokenRole)(0),                // 8: muster.cluster.v1.TokenRole
+	(SeriesMatcher_Type)(0),       // 9: muster.cluster.v1.SeriesMatcher.Type
+	(*Member)(nil),                // 10: muster.cluster.v1.Member
+	(*Departure)(nil),             // 11: muster.cluster.v1.Departure
+	(*RemovedMember)(nil),         // 12: muster.cluster.v1.RemovedMember
+	(*Store)(nil),                 // 13: muster.cluster.v1.Store
+	(*Ring)(nil),                  // 14: muster.cluster.v1.Ring
+	(*Move)(nil),                  // 15: muster.cluster.v1.Move
+	(*Table)(nil),                 // 16: muster.cluster.v1.Table
+	(*Epoch)(nil),                 // 17: muster.cluster.v1.Epoch
+	(*Target)(nil),                // 18: muster.cluster.v1.Target
+	(*Tenant)(nil),                // 19: muster.cluster.v1.Tenant
+	(*SeriesRetention)(nil),       // 20: muster.cluster.v1.SeriesRetention
+	(*SeriesRetentionRule)(nil),   // 21: muster.cluster.v1.SeriesRetentionRule
+	(*SeriesRetentionChange)(nil), // 22: muster.cluster.v1.SeriesRetentionChange
+	(*SeriesDeletions)(nil),       // 23: muster.cluster.v1.SeriesDeletions
+	(*SeriesDeletion)(nil),        // 24: muster.cluster.v1.SeriesDeletion
+	(*SeriesSelector)(nil),        // 25: muster.cluster.v1.SeriesSelector
+	(*SeriesMatcher)(nil),         // 26: muster.cluster.v1.SeriesMatcher
+	(*BucketLoss)(nil),            // 27: muster.cluster.v1.BucketLoss
+	(*UploadProgress)(nil),        // 28: muster.cluster.v1.UploadProgress
+	(*WindowPeriod)(nil),          // 29: muster.cluster.v1.WindowPeriod
+	(*Drops)(nil),                 // 30: muster.cluster.v1.Drops
+	(*FormerRetention)(nil),       // 31: muster.cluster.v1.FormerRetention
+	(*SenderGroup)(nil),           // 32: muster.cluster.v1.SenderGroup
+	(*TenantSpec)(nil),            // 33: muster.cluster.v1.TenantSpec
+	(*RuleOptions)(nil),           // 34: muster.cluster.v1.RuleOptions
+	(*ExternalLabels)(nil),        // 35: muster.cluster.v1.ExternalLabels
+	(*ExternalLabel)(nil),         // 36: muster.cluster.v1.ExternalLabel
+	(*RuleFile)(nil),              // 37: muster.cluster.v1.RuleFile
+	(*Fsync)(nil),                 // 38: muster.cluster.v1.Fsync
+	(*OTLPOptions)(nil),           // 39: muster.cluster.v1.OTLPOptions
+	(*HAOptions)(nil),             // 40: muster.cluster.v1.HAOptions
+	(*QueryOptions)(nil),          // 41: muster.cluster.v1.QueryOptions
+	(*RelabelRules)(nil),          // 42: muster.cluster.v1.RelabelRules
+	(*RelabelRule)(nil),           // 43: muster.cluster.v1.RelabelRule
+	(*Limits)(nil),                // 44: muster.cluster.v1.Limits
+	(*Route)(nil),                 // 45: muster.cluster.v1.Route
+	(*TenantToken)(nil),           // 46: muster.cluster.v1.TenantToken
+	(*CoveredTenant)(nil),         // 47: muster.cluster.v1.CoveredTenant
+	(*Tombstone)(nil),             // 48: muster.cluster.v1.Tombstone
+	(*Purge)(nil),                 // 49: muster.cluster.v1.Purge
+	(*OtherBlocks)(nil),           // 50: muster.cluster.v1.OtherBlocks
+	(*Settings)(nil),              // 51: muster.cluster.v1.Settings
+	(*LabelNames)(nil),            // 52: muster.cluster.v1.LabelNames
+	(*Token)(nil),                 // 53: muster.cluster.v1.Token
+	(*TokenUse)(nil),              // 54: muster.cluster.v1.TokenUse
+	(*Event)(nil),                 // 55: muster.cluster.v1.Event
+	(*FieldChange)(nil),           // 56: muster.cluster.v1.FieldChange
+	(*Request)(nil),               // 57: muster.cluster.v1.Request
+	(*Cluster)(nil),               // 58: muster.cluster.v1.Cluster
+	(*WithdrawnLoss)(nil),         // 59: muster.cluster.v1.WithdrawnLoss
+	(*BucketClaim)(nil),           // 60: muster.cluster.v1.BucketClaim
+	(*OtherInstance)(nil),         // 61: muster.cluster.v1.OtherInstance
+	(*RetentionRaise)(nil),        // 62: muster.cluster.v1.RetentionRaise
+	(*AcceptedLoss)(nil),          // 63: muster.cluster.v1.AcceptedLoss
+	(*LatePeriod)(nil),            // 64: muster.cluster.v1.LatePeriod
+	(*LostHistory)(nil),           // 65: muster.cluster.v1.LostHistory
+	(*FormerStore)(nil),           // 66: muster.cluster.v1.FormerStore
+	(*LostTenant)(nil),            // 67: muster.cluster.v1.LostTenant
+	(*CARotation)(nil),            // 68: muster.cluster.v1.CARotation
+	(*IssuedCertificate)(nil),     // 69: muster.cluster.v1.IssuedCertificate
+	(*Record)(nil),                // 70: muster.cluster.v1.Record
+	(*SnapshotHeader)(nil),        // 71: muster.cluster.v1.SnapshotHeader
+	(*SnapshotFooter)(nil),        // 72: muster.cluster.v1.SnapshotFooter
 }
 var file_clusterpb_state_proto_depIdxs = []int32{
 	0,  // 0: muster.cluster.v1.Member.state:type_name -> muster.cluster.v1.MemberState
@@ -7105,78 +7349,83 @@ var file_clusterpb_state_proto_depIdxs = []int32{
 	17, // 6: muster.cluster.v1.Table.past:type_name -> muster.cluster.v1.Epoch
 	18, // 7: muster.cluster.v1.Epoch.targets:type_name -> muster.cluster.v1.Target
 	4,  // 8: muster.cluster.v1.Tenant.state:type_name -> muster.cluster.v1.TenantState
-	30, // 9: muster.cluster.v1.Tenant.spec:type_name -> muster.cluster.v1.TenantSpec
-	42, // 10: muster.cluster.v1.Tenant.route:type_name -> muster.cluster.v1.Route
-	42, // 11: muster.cluster.v1.Tenant.past_routes:type_name -> muster.cluster.v1.Route
-	43, // 12: muster.cluster.v1.Tenant.tokens:type_name -> muster.cluster.v1.TenantToken
-	27, // 13: muster.cluster.v1.Tenant.drops:type_name -> muster.cluster.v1.Drops
-	35, // 14: muster.cluster.v1.Tenant.fsync:type_name -> muster.cluster.v1.Fsync
-	29, // 15: muster.cluster.v1.Tenant.sender_groups:type_name -> muster.cluster.v1.SenderGroup
-	28, // 16: muster.cluster.v1.Tenant.former_retention:type_name -> muster.cluster.v1.FormerRetention
-	28, // 17: muster.cluster.v1.Tenant.former_bucket_retention:type_name -> muster.cluster.v1.FormerRetention
-	26, // 18: muster.cluster.v1.Tenant.windows:type_name -> muster.cluster.v1.WindowPeriod
-	24, // 19: muster.cluster.v1.Tenant.bucket_losses:type_name -> muster.cluster.v1.BucketLoss
-	20, // 20: muster.cluster.v1.Tenant.deletions:type_name -> muster.cluster.v1.SeriesDeletions
-	21, // 21: muster.cluster.v1.SeriesDeletions.records:type_name -> muster.cluster.v1.SeriesDeletion
-	22, // 22: muster.cluster.v1.SeriesDeletion.selectors:type_name -> muster.cluster.v1.SeriesSelector
-	23, // 23: muster.cluster.v1.SeriesSelector.matchers:type_name -> muster.cluster.v1.SeriesMatcher
-	9,  // 24: muster.cluster.v1.SeriesMatcher.type:type_name -> muster.cluster.v1.SeriesMatcher.Type
-	3,  // 25: muster.cluster.v1.SenderGroup.reason:type_name -> muster.cluster.v1.ChoiceReason
-	41, // 26: muster.cluster.v1.TenantSpec.limits:type_name -> muster.cluster.v1.Limits
-	39, // 27: muster.cluster.v1.TenantSpec.relabel:type_name -> muster.cluster.v1.RelabelRules
-	5,  // 28: muster.cluster.v1.TenantSpec.start_timestamps:type_name -> muster.cluster.v1.StartTimestamps
-	38, // 29: muster.cluster.v1.TenantSpec.query:type_name -> muster.cluster.v1.QueryOptions
-	37, // 30: muster.cluster.v1.TenantSpec.ha:type_name -> muster.cluster.v1.HAOptions
-	36, // 31: muster.cluster.v1.TenantSpec.otlp:type_name -> muster.cluster.v1.OTLPOptions
-	31, // 32: muster.cluster.v1.TenantSpec.rules:type_name -> muster.cluster.v1.RuleOptions
-	32, // 33: muster.cluster.v1.RuleOptions.external_labels:type_name -> muster.cluster.v1.ExternalLabels
-	33, // 34: muster.cluster.v1.ExternalLabels.labels:type_name -> muster.cluster.v1.ExternalLabel
-	40, // 35: muster.cluster.v1.RelabelRules.rules:type_name -> muster.cluster.v1.RelabelRule
-	6,  // 36: muster.cluster.v1.TenantToken.access:type_name -> muster.cluster.v1.TokenAccess
-	44, // 37: muster.cluster.v1.TenantToken.also:type_name -> muster.cluster.v1.CoveredTenant
-	19, // 38: muster.cluster.v1.Tombstone.kept:type_name -> muster.cluster.v1.Tenant
-	47, // 39: muster.cluster.v1.Purge.others:type_name -> muster.cluster.v1.OtherBlocks
-	7,  // 40: muster.cluster.v1.Settings.tenant_auth:type_name -> muster.cluster.v1.TenantAuth
-	30, // 41: muster.cluster.v1.Settings.tenant_defaults:type_name -> muster.cluster.v1.TenantSpec
-	28, // 42: muster.cluster.v1.Settings.former_retention:type_name -> muster.cluster.v1.FormerRetention
-	28, // 43: muster.cluster.v1.Settings.former_bucket_retention:type_name -> muster.cluster.v1.FormerRetention
-	49, // 44: muster.cluster.v1.Settings.ignored_external_labels:type_name -> muster.cluster.v1.LabelNames
-	8,  // 45: muster.cluster.v1.Token.role:type_name -> muster.cluster.v1.TokenRole
-	51, // 46: muster.cluster.v1.Token.used:type_name -> muster.cluster.v1.TokenUse
-	53, // 47: muster.cluster.v1.Event.changes:type_name -> muster.cluster.v1.FieldChange
-	62, // 48: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
-	65, // 49: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
-	66, // 50: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
-	61, // 51: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
-	60, // 52: muster.cluster.v1.Cluster.accepted_losses:type_name -> muster.cluster.v1.AcceptedLoss
-	25, // 53: muster.cluster.v1.Cluster.uploads:type_name -> muster.cluster.v1.UploadProgress
-	59, // 54: muster.cluster.v1.Cluster.default_raise:type_name -> muster.cluster.v1.RetentionRaise
-	26, // 55: muster.cluster.v1.Cluster.windows:type_name -> muster.cluster.v1.WindowPeriod
-	57, // 56: muster.cluster.v1.Cluster.bucket_claim:type_name -> muster.cluster.v1.BucketClaim
-	56, // 57: muster.cluster.v1.Cluster.withdrawn_losses:type_name -> muster.cluster.v1.WithdrawnLoss
-	58, // 58: muster.cluster.v1.BucketClaim.other:type_name -> muster.cluster.v1.OtherInstance
-	63, // 59: muster.cluster.v1.LostHistory.stores:type_name -> muster.cluster.v1.FormerStore
-	64, // 60: muster.cluster.v1.LostHistory.tenants:type_name -> muster.cluster.v1.LostTenant
-	68, // 61: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
-	55, // 62: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
-	48, // 63: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
-	10, // 64: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
-	12, // 65: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
-	13, // 66: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
-	14, // 67: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
-	19, // 68: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
-	45, // 69: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
-	50, // 70: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
-	52, // 71: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
-	54, // 72: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
-	69, // 73: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
-	46, // 74: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
-	34, // 75: muster.cluster.v1.Record.rule_file:type_name -> muster.cluster.v1.RuleFile
-	76, // [76:76] is the sub-list for method output_type
-	76, // [76:76] is the sub-list for method input_type
-	76, // [76:76] is the sub-list for extension type_name
-	76, // [76:76] is the sub-list for extension extendee
-	0,  // [0:76] is the sub-list for field type_name
+	33, // 9: muster.cluster.v1.Tenant.spec:type_name -> muster.cluster.v1.TenantSpec
+	45, // 10: muster.cluster.v1.Tenant.route:type_name -> muster.cluster.v1.Route
+	45, // 11: muster.cluster.v1.Tenant.past_routes:type_name -> muster.cluster.v1.Route
+	46, // 12: muster.cluster.v1.Tenant.tokens:type_name -> muster.cluster.v1.TenantToken
+	30, // 13: muster.cluster.v1.Tenant.drops:type_name -> muster.cluster.v1.Drops
+	38, // 14: muster.cluster.v1.Tenant.fsync:type_name -> muster.cluster.v1.Fsync
+	32, // 15: muster.cluster.v1.Tenant.sender_groups:type_name -> muster.cluster.v1.SenderGroup
+	31, // 16: muster.cluster.v1.Tenant.former_retention:type_name -> muster.cluster.v1.FormerRetention
+	31, // 17: muster.cluster.v1.Tenant.former_bucket_retention:type_name -> muster.cluster.v1.FormerRetention
+	29, // 18: muster.cluster.v1.Tenant.windows:type_name -> muster.cluster.v1.WindowPeriod
+	27, // 19: muster.cluster.v1.Tenant.bucket_losses:type_name -> muster.cluster.v1.BucketLoss
+	23, // 20: muster.cluster.v1.Tenant.deletions:type_name -> muster.cluster.v1.SeriesDeletions
+	22, // 21: muster.cluster.v1.Tenant.series_retention_change:type_name -> muster.cluster.v1.SeriesRetentionChange
+	21, // 22: muster.cluster.v1.SeriesRetention.rules:type_name -> muster.cluster.v1.SeriesRetentionRule
+	25, // 23: muster.cluster.v1.SeriesRetentionRule.match:type_name -> muster.cluster.v1.SeriesSelector
+	20, // 24: muster.cluster.v1.SeriesRetentionChange.former:type_name -> muster.cluster.v1.SeriesRetention
+	24, // 25: muster.cluster.v1.SeriesDeletions.records:type_name -> muster.cluster.v1.SeriesDeletion
+	25, // 26: muster.cluster.v1.SeriesDeletion.selectors:type_name -> muster.cluster.v1.SeriesSelector
+	26, // 27: muster.cluster.v1.SeriesSelector.matchers:type_name -> muster.cluster.v1.SeriesMatcher
+	9,  // 28: muster.cluster.v1.SeriesMatcher.type:type_name -> muster.cluster.v1.SeriesMatcher.Type
+	3,  // 29: muster.cluster.v1.SenderGroup.reason:type_name -> muster.cluster.v1.ChoiceReason
+	44, // 30: muster.cluster.v1.TenantSpec.limits:type_name -> muster.cluster.v1.Limits
+	42, // 31: muster.cluster.v1.TenantSpec.relabel:type_name -> muster.cluster.v1.RelabelRules
+	5,  // 32: muster.cluster.v1.TenantSpec.start_timestamps:type_name -> muster.cluster.v1.StartTimestamps
+	41, // 33: muster.cluster.v1.TenantSpec.query:type_name -> muster.cluster.v1.QueryOptions
+	40, // 34: muster.cluster.v1.TenantSpec.ha:type_name -> muster.cluster.v1.HAOptions
+	39, // 35: muster.cluster.v1.TenantSpec.otlp:type_name -> muster.cluster.v1.OTLPOptions
+	34, // 36: muster.cluster.v1.TenantSpec.rules:type_name -> muster.cluster.v1.RuleOptions
+	20, // 37: muster.cluster.v1.TenantSpec.series_retention:type_name -> muster.cluster.v1.SeriesRetention
+	35, // 38: muster.cluster.v1.RuleOptions.external_labels:type_name -> muster.cluster.v1.ExternalLabels
+	36, // 39: muster.cluster.v1.ExternalLabels.labels:type_name -> muster.cluster.v1.ExternalLabel
+	43, // 40: muster.cluster.v1.RelabelRules.rules:type_name -> muster.cluster.v1.RelabelRule
+	6,  // 41: muster.cluster.v1.TenantToken.access:type_name -> muster.cluster.v1.TokenAccess
+	47, // 42: muster.cluster.v1.TenantToken.also:type_name -> muster.cluster.v1.CoveredTenant
+	19, // 43: muster.cluster.v1.Tombstone.kept:type_name -> muster.cluster.v1.Tenant
+	50, // 44: muster.cluster.v1.Purge.others:type_name -> muster.cluster.v1.OtherBlocks
+	7,  // 45: muster.cluster.v1.Settings.tenant_auth:type_name -> muster.cluster.v1.TenantAuth
+	33, // 46: muster.cluster.v1.Settings.tenant_defaults:type_name -> muster.cluster.v1.TenantSpec
+	31, // 47: muster.cluster.v1.Settings.former_retention:type_name -> muster.cluster.v1.FormerRetention
+	31, // 48: muster.cluster.v1.Settings.former_bucket_retention:type_name -> muster.cluster.v1.FormerRetention
+	52, // 49: muster.cluster.v1.Settings.ignored_external_labels:type_name -> muster.cluster.v1.LabelNames
+	8,  // 50: muster.cluster.v1.Token.role:type_name -> muster.cluster.v1.TokenRole
+	54, // 51: muster.cluster.v1.Token.used:type_name -> muster.cluster.v1.TokenUse
+	56, // 52: muster.cluster.v1.Event.changes:type_name -> muster.cluster.v1.FieldChange
+	65, // 53: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
+	68, // 54: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
+	69, // 55: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
+	64, // 56: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
+	63, // 57: muster.cluster.v1.Cluster.accepted_losses:type_name -> muster.cluster.v1.AcceptedLoss
+	28, // 58: muster.cluster.v1.Cluster.uploads:type_name -> muster.cluster.v1.UploadProgress
+	62, // 59: muster.cluster.v1.Cluster.default_raise:type_name -> muster.cluster.v1.RetentionRaise
+	29, // 60: muster.cluster.v1.Cluster.windows:type_name -> muster.cluster.v1.WindowPeriod
+	60, // 61: muster.cluster.v1.Cluster.bucket_claim:type_name -> muster.cluster.v1.BucketClaim
+	59, // 62: muster.cluster.v1.Cluster.withdrawn_losses:type_name -> muster.cluster.v1.WithdrawnLoss
+	61, // 63: muster.cluster.v1.BucketClaim.other:type_name -> muster.cluster.v1.OtherInstance
+	66, // 64: muster.cluster.v1.LostHistory.stores:type_name -> muster.cluster.v1.FormerStore
+	67, // 65: muster.cluster.v1.LostHistory.tenants:type_name -> muster.cluster.v1.LostTenant
+	71, // 66: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
+	58, // 67: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
+	51, // 68: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
+	10, // 69: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
+	12, // 70: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
+	13, // 71: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
+	14, // 72: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
+	19, // 73: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
+	48, // 74: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
+	53, // 75: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
+	55, // 76: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
+	57, // 77: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
+	72, // 78: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
+	49, // 79: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
+	37, // 80: muster.cluster.v1.Record.rule_file:type_name -> muster.cluster.v1.RuleFile
+	81, // [81:81] is the sub-list for method output_type
+	81, // [81:81] is the sub-list for method input_type
+	81, // [81:81] is the sub-list for extension type_name
+	81, // [81:81] is the sub-list for extension extendee
+	0,  // [0:81] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_state_proto_init() }
@@ -7184,15 +7433,15 @@ func file_clusterpb_state_proto_init() {
 	if File_clusterpb_state_proto != nil {
 		return
 	}
-	file_clusterpb_state_proto_msgTypes[20].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[21].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[26].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[27].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[28].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[23].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[24].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[29].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[30].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[31].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[38].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[57].OneofWrappers = []any{
+	file_clusterpb_state_proto_msgTypes[33].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[34].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[41].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[60].OneofWrappers = []any{
 		(*Record_Header)(nil),
 		(*Record_Cluster)(nil),
 		(*Record_Settings)(nil),
@@ -7215,7 +7464,7 @@ func file_clusterpb_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_state_proto_rawDesc), len(file_clusterpb_state_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   60,
+			NumMessages:   63,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

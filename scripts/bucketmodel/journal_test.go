@@ -17,6 +17,8 @@ const (
 	swept            effect = "a marked block is deleted"
 	readFromBucket   effect = "a query reads a sample that only the bucket has"
 	erased           effect = "a rewrite omits deleted samples"
+	expired          effect = "a step of series_retention is erased in the bucket"
+	revived          effect = "a corrected series_retention brings samples back"
 	imported         effect = "an import adds samples to a result"
 	undone           effect = "an undo removes samples from a result"
 	lossReported     effect = "a listing reports a loss"

@@ -25,6 +25,7 @@ var pinned = []struct {
 	{"a lost erasure", 506, "backlog,upload,upload,upload,delete,vanish,import,undo,minutes,minutes"},
 	{"a lost upload without a record", 1063, "backlog,move,copy,import,upload,delete,switch,vanish,errors,switch"},
 	{"merged local blocks in the wrong bucket", 1447, "backlog,errors,switch,days,vanish,minutes,days,switch"},
+	{"a typo, and steps around a loss", 2, "backlog,backlog,days,typo,keep,vanish,keep,days,keep"},
 }
 
 func TestPinnedHistories(t *testing.T) {

@@ -1,6 +1,7 @@
 package bucketmodel
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -12,6 +13,7 @@ import (
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
@@ -35,6 +37,8 @@ var steps = []step{
 	{"vanish", 3, false, (*world).vanish, []effect{lossReported, incomplete, uploadedAgain}},
 	{"return", 2, true, (*world).returnBlock, []effect{returned}},
 	{"delete", 2, true, (*world).deleteSeries, []effect{erased}},
+	{"keep", 2, true, (*world).keepSeries, []effect{expired}},
+	{"typo", 1, true, (*world).mistypeList, []effect{revived}},
 	{"import", 2, true, (*world).importBlocks, []effect{imported}},
 	{"undo", 1, true, (*world).undoImport, []effect{undone}},
 	{"errors", 1, true, (*world).failReads, []effect{readFailed}},
@@ -161,6 +165,53 @@ func (w *world) deleteSeries() {
 		w.removals = append(w.removals, func(s sample) bool { return s.metric == metric && fromMs <= s.atMs && s.atMs <= toMs })
 	}
 	w.run(pick(w, 0, 3*round))
+}
+
+// keepSeries sets or removes a series_retention that keeps the metric a. A backup may bring back any earlier list.
+func (w *world) keepSeries() {
+	keep := pick(w, 2*day, 4*day, 14*day)
+	list := fmt.Sprintf("[{match: a, keep: 100y}, {match: %s, keep: %v}]", pick(w, "b", `'{__name__=~".+"}'`), keep)
+	if w.oneIn(5) {
+		list = "default"
+	}
+	if _, err := w.command("tenant", "set", tenant, "--series-retention", list); err != nil {
+		return
+	}
+	w.removals = append(w.removals, func(s sample) bool { return s.metric != "a" && s.atMs < time.Now().Add(-keep).UnixMilli() })
+	w.run(2 * round)
+	if !w.oneIn(4) {
+		w.switchOff(pick(w, day, 3*day))
+		w.run(pick(w, 0, time.Hour+10*round, time.Hour+10*round)) // the leader trusts its clock again after an hour
+	}
+	records := w.primary.Cluster.State().Tenant(tenant).GetDeletions().GetRecords()
+	w.observe(expired, slices.ContainsFunc(records, func(d *clusterpb.SeriesDeletion) bool {
+		return d.GetKeepMs() == keep.Milliseconds() && d.GetBucketErasedMs() != 0
+	}))
+}
+
+// mistypeList sets a list that expires all series, and corrects it before the deletion delay ends.
+func (w *world) mistypeList() {
+	var shown struct {
+		List json.RawMessage `json:"series_retention"`
+	}
+	out, err := w.command("tenant", "show", tenant)
+	if err != nil {
+		return
+	}
+	require.NoError(w.t, json.Unmarshal(out, &shown))
+	if _, err := w.command("tenant", "set", tenant, "--series-retention", "[{match: aa, keep: 100y}, {keep: 2d}]", "--now"); err != nil {
+		return
+	}
+	isHidden := true
+	w.removals = append(w.removals, func(sample) bool { return isHidden })
+	w.run(pick(w, 3*round, time.Hour+3*round))
+	during := len(w.queryAll(w.primary).samples)
+	w.await("the list cannot be corrected", func() error {
+		_, err := w.command("tenant", "set", tenant, "--series-retention", cmp.Or(string(shown.List), "default"))
+		return err
+	})
+	isHidden = false
+	w.observe(revived, len(w.queryAll(w.primary).samples) > during)
 }
 
 // importRun is a successful import.

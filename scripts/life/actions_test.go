@@ -60,6 +60,7 @@ var actions = map[string]func(*chaos){
 	"conflict":  (*chaos).sendConflicts,
 	"gateway":   (*chaos).failGateway,
 	"series":    (*chaos).eraseSeries,
+	"keep":      (*chaos).keepSeries,
 	"import":    (*chaos).importBlocks,
 	"copy":      (*chaos).runCopy,
 	"revert":    (*chaos).revertRetention,

@@ -36,6 +36,7 @@ var slowAlerts = []struct {
 }{
 	{"MusterBucketRetentionFails", "", time.Hour, "ends an hour after the last failure"},
 	{"MusterBucketTasksBlocked", "failed", day, "up to a day"},
+	{"MusterSeriesRetentionShortened", "", deletionDelay + alertEnd, "ends after `deletion_delay`"},
 }
 
 // allowedEnd returns how long an alert may fire after a repair.

@@ -77,6 +77,8 @@
 //   - series: series are deleted and erased. They are also deleted and undeleted during other actions' outages,
 //     backfills, moves and restores. Runs "series delete --now", "series undelete", "bucket erase", "series forget".
 //     With manage, the nodes erase without a command.
+//   - keep: a tenant gets a series_retention, which stays and may become shorter. A typo in it is corrected in time.
+//     Runs "tenant set --series-retention".
 //   - copy: a backup is restored beside the running cluster, on the same bucket, and tenants are deleted there.
 //   - revert: a bucket retention is too short until blocks are marked. Runs "tenant set --bucket-retention".
 //   - vanish: an uploaded and an imported block are deleted from the bucket.

@@ -111,6 +111,9 @@ func TestLife(t *testing.T) {
 			if slices.Contains(names, "import") { // Two days are too short for all actions, but each run needs imported samples.
 				x.importBlocks()
 			}
+			if slices.Contains(names, "keep") {
+				x.keepSeries()
+			}
 			if slices.Contains(names, "explosion") {
 				x.explode()
 			}

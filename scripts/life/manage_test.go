@@ -39,6 +39,11 @@ func (c *cluster) awaitManaged() {
 		timeout += day
 	}
 	c.await("no compaction is overdue", timeout, c.checkCompacted)
+	for _, t := range c.tenants {
+		if t.list.label != "" {
+			c.awaitSteps(t)
+		}
+	}
 	c.await("all deletions are erased", deletionDelay+2*blockTimeout+c.deleteDelay+timeout, c.checkAllErased)
 	for _, t := range c.tenants {
 		for _, d := range t.deletions {

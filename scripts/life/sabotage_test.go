@@ -66,6 +66,10 @@ func TestSabotageIsCaught(t *testing.T) {
 			"api/prom/resultcache/entry.go", "clear(valid[from:max(from, to)])", "_, _ = from, to",
 			"none", "FAILED: a cached graph from n. differs",
 		},
+		"the shortest keep applies instead of the first match": {
+			"cluster/state/seriesretention.go", "if earlier.GetKeepMs() <= rules[i].GetKeepMs() ||", "if true ||",
+			"keep", "FAILED: .* differs from the ledger: .* acknowledged samples",
+		},
 		"the shipper sees no blocks": {
 			"ship/shipper.go", "sources := s.cfg.Sources()", "sources := s.cfg.Sources()[:0]",
 			"none", "FAILED: in the bucket, .* acknowledged samples",

@@ -20,6 +20,7 @@ type deletion struct {
 	id       string
 	digit    int // last digit of the series' IDs, or -1 for all series
 	from, to int64
+	selects  func(point) bool // replaces the digit and the times for a step of series_retention
 	made     time.Time
 	pending  bool
 	// Reads that start after hiddenFrom must not have the samples, and reads that start after restoredFrom must
@@ -30,12 +31,16 @@ type deletion struct {
 const never = math.MaxInt64
 
 func (d *deletion) includes(p point) bool {
+	if d.selects != nil {
+		return d.selects(p)
+	}
 	return d.from <= p.at && p.at <= d.to && (d.digit < 0 || p.series%10 == d.digit)
 }
 
 // isDeleted reports whether a read that started at the given time may lack a sample, and whether it must. The
 // caller holds mu.
 func (t *tenant) isDeleted(p point, started int64) (may, must bool) {
+	may = t.list.expiresBy(p, time.Now())
 	for _, d := range t.deletions {
 		if d.includes(p) {
 			may, must = may || started <= d.restoredFrom, must || started > d.hiddenFrom

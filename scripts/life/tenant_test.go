@@ -90,7 +90,8 @@ type tenant struct {
 	uploads   map[ulid.ULID]int // number of samples in each block that checkUploads has read
 	ledger    []scrape
 	deletions []*deletion
-	next      int // index in the ledger field of the first scrape that still has to be sent
+	list      retentionList // the series_retention; its label is "" without one
+	next      int           // index in the ledger field of the first scrape that still has to be sent
 	copies    int8
 	moved     bool // whether the tenant has ever changed its ring
 	// retention is the tenant's current retention. The shorter field is a pending,

@@ -167,6 +167,11 @@ func (p *Cleaner) reopenErasures(ctx context.Context) error {
 	st.WalkTenantsWithData(func(t *clusterpb.Tenant) {
 		for _, d := range t.GetDeletions().GetRecords() {
 			mayHaveSamples := func(b catalogue.Block) bool {
+				if state.IsExpiry(d) {
+					former := audit.Former.Find(b.Tenant, b.ID)
+					isNew := !b.Marked && (former == nil || former.Marked)
+					return isNew && b.Owner != 0 && b.Resolution == 0 && b.MinTime <= d.GetEndMs() && b.Filtered < d.GetFinal()
+				}
 				unfiltered := b.UploadedMs < d.GetFinalMs() || b.Owner == 0
 				return unfiltered && d.GetStartMs() < b.MaxTime && b.MinTime <= d.GetEndMs() && audit.Former.Find(b.Tenant, b.ID) == nil
 			}

@@ -15,6 +15,9 @@ import (
 // The times between two erasures of a tenant. Each lists the bucket, and downloads damaged blocks again.
 const eraseInterval, damagedEraseInterval = time.Hour, 6 * time.Hour
 
+// eraseTurn is the time after which an expiry of years of blocks lets compactions and other tenants proceed.
+const eraseTurn = time.Minute
+
 // erasure is the progress of erasing a tenant's deletions.
 type erasure struct {
 	deletions ship.Deletions   // that are final but not erased
@@ -62,7 +65,7 @@ func (w *Worker) erase(ctx context.Context, t *tenant) {
 	w.eraser.Resume(w.cfg.Catalogue.Latest())
 	got, err := w.eraser.Erase(ctx, of)
 	if got.Marked > 0 {
-		w.cfg.Log.Info("erased deleted series from blocks in the bucket", "tenant", t.id, "rewritten", got.Rewritten, "marked", got.Marked)
+		w.cfg.Log.Info("erased deleted series from blocks in the bucket", "tenant", t.id, "rewritten", got.Rewritten, "marked", got.Marked, "left_alone", got.LeftAlone)
 	}
 	for _, d := range of.Deletions {
 		if err == nil && d.BucketErasedMs == 0 && got.Proves(d) {
@@ -71,7 +74,7 @@ func (w *Worker) erase(ctx context.Context, t *tenant) {
 	}
 	e := t.erasure
 	switch {
-	case ctx.Err() != nil, errors.Is(err, errOutdated):
+	case ctx.Err() != nil, errors.Is(err, errOutdated), err == nil && got.Unfinished:
 		return
 	case err != nil:
 		e.last = w.failAgain(ctx, e.last, fmt.Errorf("erase series of tenant %s: %w", t.id, err))
@@ -82,6 +85,8 @@ func (w *Worker) erase(ctx context.Context, t *tenant) {
 	e.awaited = t.stillListed(got.Left, w.cfg.Catalogue.Latest())
 	blocked := slices.DeleteFunc(got.Left, func(b ship.LeftBlock) bool { return !b.NeedsOperator() })
 	damaged := slices.ContainsFunc(blocked, func(b ship.LeftBlock) bool { return b.Reason == ship.BlockDamaged })
+	// Expired samples stay hidden, so a block that keeps them only costs space. The audit reports its damage.
+	blocked = slices.DeleteFunc(blocked, func(b ship.LeftBlock) bool { return of.Deletions.AreExpiries(b.Deletions) })
 	if damaged && len(blocked) > e.blocked {
 		e.last = w.failAgain(ctx, e.last, errors.New("a block is unreadable"))
 		if !e.last.confirmed {

@@ -120,6 +120,7 @@ func New(cfg Config) *Worker {
 	}
 	w.compactor.Rewriter = rewriter
 	w.eraser.Rewriter = rewriter
+	w.eraser.Turn = eraseTurn
 	w.status.Store(&Status{})
 	return w
 }

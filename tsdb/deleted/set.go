@@ -1,4 +1,4 @@
-// Package deleted removes the samples that an operator has deleted from chunks, series and label lookups.
+// Package deleted removes deleted and expired samples from chunks, series and label lookups.
 //
 // Queries apply all of a tenant's records. Repairs, uploads and erasure apply only the final records, because
 // an undo would otherwise find replicas missing.
@@ -28,6 +28,8 @@ type Record struct {
 	MinTime, MaxTime int64
 	// ErasedInBucket is true while the control state records that no block in the bucket has the samples.
 	ErasedInBucket bool
+	// Expiry is true for a step of series_retention. Its labels are no secret, so only its samples are hidden and erased.
+	Expiry bool
 }
 
 func (r *Record) overlaps(mint, maxt int64) bool { return r.MinTime <= maxt && mint <= r.MaxTime }
@@ -45,7 +47,17 @@ func (r *Record) Matches(ls labels.Labels) bool {
 // Set holds a tenant's records. It is immutable, and an empty Set costs nothing.
 type Set []Record
 
-func (s Set) without(drop func(Record) bool) Set { return slices.DeleteFunc(slices.Clone(s), drop) }
+func (s Set) without(drop func(Record) bool) (kept Set) {
+	for _, r := range s {
+		if !drop(r) {
+			kept = append(kept, r)
+		}
+	}
+	return kept
+}
+
+// WithoutExpiries returns the records of operators' deletions.
+func (s Set) WithoutExpiries() Set { return s.without(func(r Record) bool { return r.Expiry }) }
 
 // Final returns the records that cannot be undone.
 func (s Set) Final() Set { return s.without(func(r Record) bool { return r.Final == 0 }) }
@@ -56,9 +68,9 @@ func (s Set) Overlapping(mint, maxt int64) Set {
 }
 
 // ForTimes returns the records that a read of [mint, maxt] must apply. Chunks and label lookups reach beyond that
-// range, so a record of other times applies until the storage has erased it.
+// range, so an operator's deletion of other times applies until the storage has erased it.
 func (s Set) ForTimes(mint, maxt int64, isErased func(Record) bool) Set {
-	return s.without(func(r Record) bool { return !r.overlaps(mint, maxt) && isErased(r) })
+	return s.without(func(r Record) bool { return !r.overlaps(mint, maxt) && (r.Expiry || isErased(r)) })
 }
 
 // For returns the records that may select a series that matches ms.

@@ -43,8 +43,9 @@ func Inspect(ctx context.Context, dir string, set deleted.Set) (Need, error) {
 	}
 	defer b.Close()
 	found, err := hasSamples(ctx, b.Querier, set.Overlapping(b.MinTime(), b.MaxTime()-1))
-	if err == nil && !found {
-		found, err = hasSymbols(ctx, b.Block, set.Overlapping(math.MinInt64, max(b.MaxTime(), int64(b.Meta().ULID.Time()))+futureMs))
+	secrets := set.WithoutExpiries().Overlapping(math.MinInt64, max(b.MaxTime(), int64(b.Meta().ULID.Time()))+futureMs)
+	if err == nil && !found && len(secrets) > 0 {
+		found, err = hasSymbols(ctx, b.Block, secrets)
 	}
 	if err != nil || !found {
 		return Keep, cmp.Or(err, ctx.Err())

@@ -25,6 +25,7 @@ const operatorViews = [
   ['Tenants'],
   ['tenants', 'Tenants', 'tenants', later('tenants', 'Tenants'), later('tenant', 'Tenant')],
   ['cardinality', 'Cardinality', 'cardinality', later('cardinality', 'Cardinality')],
+  ['metrics', 'Metrics', 'blocks', later('metrics', 'Metrics')],
   ['senders', 'Senders', 'senders', later('senders', 'Senders')],
   ['rules', 'Rules and alerts', 'rules', later('rules', 'Rules')],
   ['Queries'],
@@ -35,7 +36,7 @@ const operatorViews = [
 const shared = (path) => operatorViews.find((view) => view[0] === path)
 
 const views = !forTenant ? operatorViews : [
-  ['Tenant'], ['', 'Usage and limits', 'overview', later('tenant', 'OwnTenant')], ...['cardinality', 'rules', 'Queries', 'query', 'queries'].map(shared),
+  ['Tenant'], ['', 'Usage and limits', 'overview', later('tenant', 'OwnTenant')], ...['cardinality', 'metrics', 'rules', 'Queries', 'query', 'queries'].map(shared),
 ]
 
 /** Hues that identify clusters. Red, amber and green are reserved for health. */

@@ -161,7 +161,7 @@ func (e *eraseRun) confirm(ctx context.Context, of ship.Erasure) error {
 	if err == nil && (len(now.Tenants) == 0 || slices.ContainsFunc(of.Deletions, func(was ship.Deletion) bool {
 		return was.Final != 0 && !slices.ContainsFunc(now.Tenants[0].Deletions, func(d ship.Deletion) bool { return d.ID == was.ID && d.Final != 0 })
 	})) {
-		return &failure{Code: exitConflict, Text: "the tenant was replaced, or a deletion was forgotten"}
+		return &failure{Code: exitConflict, Text: "the tenant was replaced, or a deletion was forgotten or has been followed by the next step of series_retention"}
 	}
 	return err
 }
@@ -245,6 +245,9 @@ func (e *eraseRun) print() (exit error) {
 	}
 	for _, t := range e.Tenants {
 		e.std.printf("tenant %s (blocks: %d rewritten, %d marked for deletion)\n", t.Tenant, t.Rewritten, t.Marked)
+		if t.LeftAlone > 0 {
+			e.std.printf("  left alone: %d foreign or downsampled blocks, which may keep expired series\n", t.LeftAlone)
+		}
 		for _, d := range t.Deletions {
 			if d.Erased {
 				e.std.printf("  deletion %d %s\n", d.ID, erased)

@@ -134,6 +134,9 @@ func importAll(runs []*importRun, added map[string]string) error {
 		if err := im.verify(im.missing); err != nil {
 			return err
 		}
+		if err := im.checkFormerSteps(); err != nil {
+			return err
+		}
 	}
 	for _, im := range runs {
 		if err := im.uploadMissing(); err != nil {

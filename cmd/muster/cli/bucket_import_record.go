@@ -6,8 +6,12 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"time"
+
+	"github.com/prometheus/common/model"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/shell"
 )
@@ -42,7 +46,7 @@ func (im *importRun) findDeletions(all ship.Deletions) {
 		r.searched[d.ID] = true
 	}
 	for _, b := range r.offered {
-		ids, err := b.MatchingDeletions(im.c.Context, fresh)
+		ids, err := b.MatchingDeletions(im.c.Context, fresh, nil)
 		if err != nil {
 			r.unsearched = fmt.Errorf("block %s: %w", b.Dir, err)
 		}
@@ -66,7 +70,7 @@ func (im *importRun) sendBlock(b ship.ImportBlock, stream io.Reader) error {
 	}
 	for _, d := range r.current {
 		if r.undoable && d.Final != 0 && slices.Contains(r.matches[b.Dir], d.ID) { // older nodes refuse the parameter
-			query.Add("filtered", fmt.Sprint(d.ID))
+			query.Add("filtered", fmt.Sprint(d.LossID()))
 		}
 	}
 	return im.cl.do(im.c.Context, request{method: http.MethodPost, path: im.path() + "/blocks", query: query, stream: stream, streamType: "application/octet-stream"}, nil)
@@ -89,7 +93,33 @@ func (im *importRun) reportDeletions() {
 	}
 }
 
+// checkFormerSteps refuses the import if a step of a former series_retention would remove samples that the tenant now keeps.
+func (im *importRun) checkFormerSteps() error {
+	steps := slices.DeleteFunc(slices.Clone(im.listing.Deletions), func(d ship.Deletion) bool { return !d.IsExpiry() })
+	expiring, err := im.listing.Expiring.Compile()
+	for i := 0; i < len(im.missing) && err == nil; i++ {
+		var ids []uint64
+		ids, err = im.missing[i].MatchingDeletions(im.c.Context, steps, expiring)
+		if len(ids) > 0 {
+			return im.formerStepFailure(ids[0])
+		}
+	}
+	return err
+}
+
+func (im *importRun) formerStepFailure(id uint64) *failure {
+	return &failure{
+		Code: exitConflict,
+		Text: fmt.Sprintf("%snothing was imported: deletion %d, a step of a former series_retention, would remove samples that the tenant now keeps", im.prefix, id),
+		Next: fmt.Sprintf("once `muster series deletions` shows it as erased, run `%s`, and repeat the command", im.commandFor("series forget", id)),
+	}
+}
+
 func (im *importRun) deletionWarning(d ship.Deletion) string {
+	if d.IsExpiry() {
+		return fmt.Sprintf("series_retention keeps some series of these blocks for only %s, so their samples before %s are not kept",
+			model.Duration(time.Duration(d.KeepMs)*time.Millisecond), state.TimeText(d.EndMs+1))
+	}
 	restore := fmt.Sprintf("run `%s`, and repeat the import", im.commandFor("series forget", d.ID))
 	if d.BucketErasedMs == 0 {
 		restore = "wait until `muster series deletions` shows it as erased, " + restore

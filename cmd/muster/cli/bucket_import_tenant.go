@@ -93,6 +93,7 @@ func (t *importTenant) send(ctx context.Context, r request) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	r.query.Set("tenant", t.id)
+	r.forCopy = true
 	req, err := t.cl.build(ctx, r)
 	if err != nil {
 		return nil, err

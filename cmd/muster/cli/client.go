@@ -16,6 +16,7 @@ import (
 	"net/http/httptrace"
 	"net/url"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -24,6 +25,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/prom"
 	"github.com/muster-metrics/muster/api/tlsconfig"
 	"github.com/muster-metrics/muster/api/usertext"
 	"github.com/muster-metrics/muster/cluster/network"
@@ -76,11 +78,14 @@ func connect(c *cli.Context) (*client, error) {
 // isTenant reports whether the client has a tenant's token, and therefore calls the tenants' port.
 func (cl *client) isTenant() bool { return pki.IsTenantToken(cl.token) }
 
+// tenantCommands are the commands that accept a tenant's token.
+var tenantCommands = []string{"muster query", "muster tenant export", "muster tenant metrics"}
+
 // remoteClient returns a client that authenticates with the token in --token-file: at a node's
 // --http.address or, for a query with a tenant's token, at its --remote-write.address.
 func remoteClient(c *cli.Context, server string) (*client, error) {
 	u, err := url.Parse(server)
-	isQuery, file := typedFlagsOf(c).path == "muster query", c.String("token-file")
+	isQuery, file := slices.Contains(tenantCommands, typedFlagsOf(c).path), c.String("token-file")
 	badServer := usageError(fmt.Errorf("--server %q: want https://host:10902", server))
 	if isQuery {
 		badServer = usageError(fmt.Errorf("%w, or http://host:19291 with a tenant's token", badServer))
@@ -151,6 +156,7 @@ type request struct {
 	ifVersion    *int64     // object version for the If-Match header
 	dryRun       bool
 	tenant       string // value of the tenant header; the node refuses the request if the token is another tenant's
+	forCopy      bool   // whether the query does not count as a use of its metrics
 	id           string // value of the Muster-Request-Id header, which makes retries idempotent; empty if the change cannot be retried safely
 }
 
@@ -317,6 +323,9 @@ func (cl *client) build(ctx context.Context, r request) (*http.Request, error) {
 	if r.tenant != "" {
 		req.Header.Set("THANOS-TENANT", r.tenant)
 	}
+	if r.forCopy {
+		req.Header.Set(prom.CopyHeader, "true")
+	}
 	if r.id != "" {
 		req.Header.Set("Muster-Request-Id", r.id)
 	}
@@ -326,7 +335,7 @@ func (cl *client) build(ctx context.Context, r request) (*http.Request, error) {
 	return req, nil
 }
 
-const tenantPortAdvice = "a tenant's token works only with `muster query` at a node's --remote-write.address, such as --server http://HOST:19291; for https with a private CA, add --ca-file"
+const tenantPortAdvice = "a tenant's token works only with `muster query`, `muster tenant export` and `muster tenant metrics` at a node's --remote-write.address, such as --server http://HOST:19291; for https with a private CA, add --ca-file"
 
 // unreachable returns the error for a request that received no response.
 func (cl *client) unreachable(err error) *failure {

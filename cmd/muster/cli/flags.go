@@ -21,17 +21,21 @@ func globalFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{Name: "data-dir", Usage: "data directory of the node", DefaultText: "/var/lib/muster if it exists, else ./data; if only one contains node data, that one", EnvVars: []string{"MUSTER_DATA_DIR"}},
 		&cli.StringFlag{Name: "server", Usage: "operator address of a node, such as https://n1:10902", DefaultText: "the socket in the data directory", EnvVars: []string{"MUSTER_SERVER"}},
-		&cli.StringFlag{Name: "token-file", Usage: "file with an operator token, for --server; muster query also accepts a tenant token", EnvVars: []string{"MUSTER_TOKEN_FILE"}},
+		&cli.StringFlag{Name: "token-file", Usage: "file with an operator token, for --server; query, tenant export and tenant metrics also accept a tenant token", EnvVars: []string{"MUSTER_TOKEN_FILE"}},
 		&cli.StringFlag{Name: "ca-file", Usage: "file with CA certificates, for --server", DefaultText: "the CA pinned by the token", EnvVars: []string{"MUSTER_CA_FILE"}},
-		&cli.StringFlag{Name: "output", Aliases: []string{"o"}, Usage: "text or json", Value: "text"},
+		&cli.StringFlag{Name: "output", Aliases: []string{"o"}, Usage: "text or json; for muster query also csv", Value: "text"},
 	}
 }
 
 func checkOutputFlag(c *cli.Context) error {
-	if o := c.String("output"); o != "text" && o != "json" {
+	switch o, isQuery := c.String("output"), typedFlagsOf(c).path == "muster query"; {
+	case o == "text" || o == "json" || (o == "csv" && isQuery):
+		return nil
+	case isQuery:
+		return usageError(fmt.Errorf("-o %q: want text, json or csv", o))
+	default:
 		return usageError(fmt.Errorf("-o %q: want text or json", o))
 	}
-	return nil
 }
 
 // listOf returns the distinct values from all occurrences of a StringSliceFlag, in order.

@@ -64,7 +64,7 @@ func queryCommand(std stdio) *cli.Command {
 				}
 			}
 			if err == nil && !cl.isTenant() {
-				err = checkTenant(c, cl)
+				err = checkTenant(c, cl, c.String("tenant"))
 			}
 			if err != nil {
 				return err
@@ -72,7 +72,7 @@ func queryCommand(std stdio) *cli.Command {
 			if wantsJSON(c) {
 				return std.json(json.RawMessage(raw))
 			}
-			return std.samples(raw)
+			return std.samples(raw, c.String("output") == "csv")
 		},
 	}
 }
@@ -104,11 +104,11 @@ func checkQueryScope(c *cli.Context) error {
 
 // checkTenant returns an error if the tenant does not exist, in which case the query result would
 // just be empty. It reads only the node's local state, because queries must work without a leader.
-func checkTenant(c *cli.Context, cl *client) error {
+func checkTenant(c *cli.Context, cl *client, id string) error {
 	if c.Bool("all-tenants") {
 		return nil
 	}
-	r := getRequest(tenantPath(c.String("tenant")))
+	r := getRequest(tenantPath(id))
 	r.query = url.Values{"consistency": {"local"}}
 	_, err := cl.raw(c.Context, r)
 	if f := (*failure)(nil); errors.As(err, &f) && (f.status == http.StatusNotFound || f.status == http.StatusBadRequest) {
@@ -161,8 +161,8 @@ func queryRequest(c *cli.Context, expr string) (request, error) {
 	return request{method: http.MethodGet, path: path, query: q}, nil
 }
 
-// samples prints a query response in human-readable form.
-func (s stdio) samples(raw []byte) error {
+// samples prints a query response in human-readable form, or for spreadsheets.
+func (s stdio) samples(raw []byte, asCSV bool) error {
 	var a struct {
 		Warnings []string `json:"warnings"`
 		Infos    []string `json:"infos"`
@@ -182,6 +182,9 @@ func (s stdio) samples(raw []byte) error {
 	}
 	for _, info := range a.Infos {
 		s.notef("info: %s\n", display.Visible(info, ""))
+	}
+	if asCSV {
+		return display.CSV(s.out, a.Data.ResultType, a.Data.Result)
 	}
 	switch a.Data.ResultType {
 	case "vector":

@@ -11,7 +11,7 @@ import (
 )
 
 func retentionNowFlag() cli.Flag {
-	return &cli.BoolFlag{Name: "now", Usage: "apply a shorter retention immediately, instead of after deletion_delay"}
+	return &cli.BoolFlag{Name: "now", Usage: "apply a shorter retention immediately, instead of after deletion_delay; series_retention always waits"}
 }
 
 // shorterRetention prints to stderr what a reduced retention deletes and how to undo the change. An
@@ -75,4 +75,30 @@ func (s stdio) bucketRetention(tenant string, o admin.BucketOutcome, dryRun bool
 		return
 	}
 	s.notef("  The deletion is delayed until %s.\n  `%s%s` undoes the change; repeating it with --now deletes immediately.\n", r.Until, command, r.From)
+}
+
+// seriesRetention prints each rule's cutoff and series. It prints nothing if effect is nil.
+func (s stdio) seriesRetention(tenant string, effect *admin.SeriesRetentionEffect) {
+	if effect == nil {
+		return
+	}
+	count := func(n *int64) string {
+		if n == nil {
+			return "-"
+		}
+		return fmt.Sprint(*n)
+	}
+	var rows [][]string
+	for i, r := range effect.Rules {
+		match := "all other series"
+		if r.Match != nil {
+			match = *r.Match
+		}
+		rows = append(rows, []string{fmt.Sprint(i), string(*r.Keep), r.Cutoff, count(r.Series), match})
+	}
+	if n := effect.Unmatched; n != nil && *n > 0 {
+		rows = append(rows, []string{"-", "-", "-", count(n), "no rule: the tenant's retention applies"})
+	}
+	s.printf("series_retention of tenant %s:\n", tenant)
+	s.table([]string{"RULE", "KEEP", "CUTOFF", "SERIES", "FIRST MATCH"}, rows)
 }

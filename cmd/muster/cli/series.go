@@ -74,7 +74,11 @@ func listDeletions(c *cli.Context, std stdio) (err error) {
 	return printPages(c, std, path, "deletions", func(all []admin.SeriesDeletion) {
 		rows := make([][]string, 0, len(all))
 		for _, d := range all {
-			rows = append(rows, []string{d.Tenant, fmt.Sprint(d.ID), strings.ReplaceAll(d.State, "_", " "), d.Final, dash(d.Start), d.End, strings.Join(d.Selectors, " ")})
+			selectors := strings.Join(d.Selectors, " ")
+			if d.SeriesRetention != nil {
+				selectors += fmt.Sprintf(" (series_retention: %s)", *d.SeriesRetention)
+			}
+			rows = append(rows, []string{d.Tenant, fmt.Sprint(d.ID), strings.ReplaceAll(d.State, "_", " "), d.Final, dash(d.Start), d.End, selectors})
 		}
 		std.table([]string{"TENANT", "ID", "STATE", "FINAL", "START", "END", "SELECTORS"}, rows)
 		for _, d := range all {

@@ -40,6 +40,7 @@ func tenantCommand(std stdio) *cli.Command {
 			tenantApply(std),
 			tenantRing(std),
 			tenantUsage(std),
+			tenantMetrics(std),
 			tenantRelabel(std),
 			tenantToken(std),
 		},

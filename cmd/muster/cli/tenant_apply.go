@@ -87,6 +87,8 @@ type tenantChange struct {
 	Fields []string `json:"fields"`
 	// ShorterRetention is set if the change deletes samples by shortening the retention.
 	ShorterRetention *admin.ShorterRetention `json:"shorter_retention,omitempty"`
+	// SeriesRetention is set if the change sets that list.
+	SeriesRetention *admin.SeriesRetentionEffect `json:"series_retention,omitempty"`
 	admin.BucketOutcome
 	admin.KeptOutcome
 
@@ -134,6 +136,7 @@ func applyTenants(c *cli.Context, std stdio, wanted []fields.Tenant) error {
 		err := cl.do(c.Context, t.request(true), &a)
 		t.ShorterRetention, t.BucketOutcome, t.warnings = a.ShorterRetention, a.BucketOutcome, a.Warnings
 		t.KeptOutcome = a.KeptOutcome
+		t.SeriesRetention = a.SeriesRetention
 		if a.EndedDeletion != "" && a.Destroyed == nil { // the server runs an older release
 			t.warnings = append(t.warnings, "creating "+t.ID+" destroys the samples and tokens of the deleted tenant with that ID")
 		}
@@ -356,6 +359,7 @@ func (s stdio) tenantPlan(p *tenantPlan) {
 	for _, t := range p.Tenants {
 		s.shorterRetention(t.ID, t.ShorterRetention, p.DryRun)
 		s.bucketRetention(t.ID, t.BucketOutcome, p.DryRun)
+		s.seriesRetention(t.ID, t.SeriesRetention)
 	}
 	if p.Deleted > 0 {
 		s.notef("Deleting a tenant also deletes its samples. `muster tenant list --deleted` shows how long `muster tenant undelete ID` can restore them.\n")

@@ -37,6 +37,7 @@ func putTenant(c *cli.Context, std stdio, done string, r request) error {
 		std.changed(done, a.Outcome)
 		std.shorterRetention(c.Args().First(), a.ShorterRetention, a.DryRun)
 		std.bucketRetention(c.Args().First(), a.BucketOutcome, a.DryRun)
+		std.seriesRetention(c.Args().First(), a.SeriesRetention)
 		if a.EndedDeletion == "" {
 			return
 		}

@@ -54,7 +54,7 @@ func tenantFlags(create bool) []cli.Flag {
 }
 
 // resetsTenantField reports whether a command's flag belongs to a tenant field and has the value
-// that resets the field. A file of relabel rules with that name takes precedence.
+// that resets the field. A file of rules with that name takes precedence.
 func resetsTenantField(command, flag, value string) bool {
 	if command != "muster tenant set" && command != "muster tenant create" || value != fields.Default {
 		return false
@@ -96,7 +96,11 @@ func tenantFromFlags(c *cli.Context) (map[string]any, error) {
 			}
 			value = labels
 		case admin.ListField:
-			rules, err := readRelabelFile(c, c.String(flag))
+			normalize := fields.NormalizeRelabel
+			if f.Path == fields.SeriesRetention {
+				normalize = fields.NormalizeSeriesRetention
+			}
+			rules, err := readListFile(c, c.String(flag), normalize)
 			if err != nil {
 				return nil, err
 			}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/urfave/cli/v2"
+	"go.yaml.in/yaml/v3"
 
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/usertext"
@@ -25,7 +26,7 @@ func tenantRelabel(std stdio) *cli.Command {
 			}
 			body := map[string]any{"series": series}
 			if c.IsSet("relabel") {
-				rules, err := readRelabelFile(c, c.String("relabel"))
+				rules, err := readListFile(c, c.String("relabel"), fields.NormalizeRelabel)
 				if err != nil {
 					return err
 				}
@@ -50,8 +51,8 @@ func (s stdio) relabelled(a admin.RelabelResults) {
 	}
 }
 
-// readRelabelFile reads the relabelling rules that --relabel refers to.
-func readRelabelFile(c *cli.Context, name string) (json.RawMessage, error) {
+// readListFile reads the list of rules that a flag such as --relabel refers to.
+func readListFile(c *cli.Context, name string, normalize func(*yaml.Node) (string, error)) (json.RawMessage, error) {
 	raw := []byte(name) // the value may be an inline list, such as [], instead of a file name
 	if !strings.HasPrefix(name, "[") {
 		var err error
@@ -65,7 +66,7 @@ func readRelabelFile(c *cli.Context, name string) (json.RawMessage, error) {
 	}
 	var text string
 	if err == nil {
-		text, err = fields.NormalizeRelabel(list)
+		text, err = normalize(list)
 	}
 	return json.RawMessage(text), checkParsed(c, name, raw, err)
 }

@@ -58,11 +58,10 @@ func ParseServedTenant(raw []byte) (Tenant, error) {
 
 // setServed is like set for a field from a server. It never fails.
 func (t *Tenant) setServed(path string, line int, value *yaml.Node) error {
-	f, known := fieldAt(admin.TenantFields(), path)
-	if !known {
+	if _, known := fieldAt(admin.TenantFields(), path); !known {
 		return nil
 	}
-	if f.Type == admin.ListField {
+	if path == "relabel" {
 		for _, rule := range value.Content {
 			removeUnknownRuleFields(rule)
 		}
@@ -116,7 +115,7 @@ func keepUnknown(body, served map[string]any, known []admin.Field, prefix string
 			if len(section) > 0 {
 				body[key] = section
 			}
-		case f.Type == admin.ListField:
+		case f.Type == admin.ListField && path != SeriesRetention:
 			rules, _ := body[key].([]any)
 			servedRules, _ := served[key].([]any)
 			lost = append(lost, keepInRules(rules, servedRules, path)...)

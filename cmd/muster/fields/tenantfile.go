@@ -137,6 +137,12 @@ func (t *Tenant) set(path string, line int, value *yaml.Node) (err error) {
 		return nil
 	case isDefault(f, value):
 		return nil
+	case path == SeriesRetention:
+		t.Fields[path], err = NormalizeSeriesRetention(value)
+		if t.Fields[path] == "[]" { // the server omits an empty list
+			delete(t.Fields, path)
+		}
+		return err
 	case f.Type == admin.ListField:
 		t.Fields[path], err = NormalizeRelabel(value)
 		return err
@@ -302,6 +308,8 @@ func (t Tenant) Differences(before map[string]string) []string {
 		case was == is:
 		case p == "relabel":
 			out = append(out, "relabel "+countRules(was)+" -> "+countRules(is))
+		case p == SeriesRetention:
+			out = append(out, p+" "+describeRetention(was)+" -> "+describeRetention(is))
 		case was == "":
 			out = append(out, p+"="+is)
 		case is == "":

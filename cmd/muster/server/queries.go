@@ -1,6 +1,9 @@
 package server
 
 import (
+	"time"
+
+	"github.com/muster-metrics/muster/api/metricuse"
 	"github.com/muster-metrics/muster/api/prom"
 	"github.com/muster-metrics/muster/api/store"
 	"github.com/muster-metrics/muster/api/tenancy"
@@ -25,15 +28,7 @@ func (n *Node) newQueries() {
 		Health: n.Cluster.Health,
 		Dial:   n.Door.Dial,
 	})
-	n.usage = usage.New(usage.Config{
-		Self:        n.cfg.Name,
-		State:       n.Cluster.State,
-		Health:      n.Cluster.Health,
-		Members:     n.members,
-		Store:       n.TSDB,
-		Writes:      writeStats{n.ingest.Account},
-		BucketBytes: n.bucketBytes,
-	})
+	n.newUsage()
 	memory := n.readMemory
 	memory.SpillTo(budget.SpillConfig{Dir: n.cfg.DataDir, HasSpace: n.TSDB.Space().FitsTemporary})
 	n.reader = read.NewReader(n.DataDir.StoreID, n.Cluster.State, n.TSDB, log)
@@ -64,6 +59,7 @@ func (n *Node) newQueries() {
 		Reg:           n.Reg,
 		LogSlowerThan: n.cfg.SlowQuery,
 		Awaited:       n.Cluster.Awaited,
+		MetricUses:    n.metricUses,
 
 		ClusterHasBucket: n.clusterHasBucket,
 	})
@@ -76,6 +72,8 @@ func (n *Node) newQueries() {
 		TenantOf: tlsconfig.CertificateTenant,
 		Adopted:  n.Custodian,
 		Memory:   memory,
+
+		MetricUses: n.metricUses,
 	}
 	if n.Shipper != nil {
 		storeConfig.HasMarks = n.bucketHasMarks
@@ -106,4 +104,25 @@ func (n *Node) newTokenUses() {
 	n.tokenUses.Connect(n.members)
 	n.Cluster.OnChange(func(c consensus.Change) { n.tokenUses.Observe(c.Old, c.New, c.Keys) })
 	n.Reg.MustRegister(n.tokenUses)
+}
+
+// newUsage creates the reports of what tenants store and query.
+func (n *Node) newUsage() {
+	n.metricUses = metricuse.New(metricuse.Config{
+		State: n.Cluster.State,
+		Now:   n.now,
+		File:  n.DataDir.Join("metric-uses.json"),
+		Every: n.cfg.Timing.Interval(time.Second),
+		Log:   n.component("api"),
+	})
+	n.usage = usage.New(usage.Config{
+		MetricUses:  n.metricUses,
+		Self:        n.cfg.Name,
+		State:       n.Cluster.State,
+		Health:      n.Cluster.Health,
+		Members:     n.members,
+		Store:       n.TSDB,
+		Writes:      writeStats{n.ingest.Account},
+		BucketBytes: n.bucketBytes,
+	})
 }

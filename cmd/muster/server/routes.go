@@ -59,6 +59,7 @@ func (n *Node) writeRoutes(senders *reports.Senders) http.Handler {
 		State:      n.Cluster.State,
 		Admit:      n.prom.Admit,
 		Usage:      n.usage.ForTenant,
+		Metrics:    n.usage.MetricsForTenant,
 		Refusals:   senders.Refusals,
 		RuleGroups: n.prom.Rules.Summaries,
 		Disruption: func(st *state.State, t *clusterpb.Tenant) *admin.Disruption {
@@ -184,6 +185,7 @@ func (n *Node) newReports(senders *reports.Senders) map[string]admin.Report {
 		"GET /api/v1/history":               reports.History(current, n.stats),
 		"GET /api/v1/usage":                 n.usage.List,
 		"GET /api/v1/tenants/{id}/usage":    n.usage.Tenant,
+		"GET /api/v1/tenants/{id}/metrics":  n.usage.Metrics,
 		"GET /api/v1/queries":               reports.ListQueries(current, n.queries),
 		"DELETE /api/v1/queries/{id}":       reports.CancelQuery(n.queries),
 		"GET /api/v1/senders":               senders.List,

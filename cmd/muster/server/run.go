@@ -125,6 +125,7 @@ func (n *Node) runComponents(ctx context.Context, g *errgroup.Group) {
 		n.report.eraser.Run,
 		n.arrivals.Run,
 		n.tokenUses.Run,
+		n.metricUses.Run,
 		n.Ruler.Run,
 		n.notifier.Run,
 	}

@@ -4,6 +4,7 @@ import { html, useMemo, useState } from '../lib/ui.js'
 import { duration, exact, parseSample, plural, sample, timeOfDay } from '../format.js'
 import { Card, None, Notice, Tag } from '../parts.js'
 import { colours, Graph } from '../graph.js'
+import { downloadCSV, toCSV } from '../csv.js'
 import { histogramTotals, ResultTable } from './resulttable.js'
 
 const mostLines = 100
@@ -15,12 +16,14 @@ export function Answer({ answer, show, stacked, from, to, step, complete, second
   const { resultType, result } = answer.data, warnings = (answer.warnings || []).filter((w) => w !== truncated)
   const cut = answer.warnings?.includes(truncated)
   const series = Array.isArray(result) && resultType !== 'scalar' && resultType !== 'string' ? result : [{ metric: {}, value: result }]
+  const download = () => downloadCSV(complete && !cut ? 'query.csv' : 'query-incomplete.csv', toCSV(series, resultType === 'string'))
+  const state = outdated ? html`<${Tag} kind="warn" icon="warn">out of date: ${!complete && 'partial '}result from ${timeOfDay(received)}<//>`
+    : !complete ? html`<${Tag} kind="warn" icon="warn">incomplete<//>` : cut ? html`<${Tag} kind="warn" icon="warn">truncated: narrow it with topk()<//>` : html`<${Tag} kind="good" icon="good">complete<//>`
   return html`
     ${warnings.map((w) => html`<${Notice} kind="warn" data-test="warning">${w}<//>`)}
     ${answer.infos?.map((text) => html`<${Notice} data-test="info">${text}<//>`)}
     <${Card} title=${cut ? `The first ${exact(series.length)} results` : plural(series.length, 'result')} about=${duration(seconds)} name="answer"
-      tools=${outdated ? html`<${Tag} kind="warn" icon="warn">out of date: ${!complete && 'partial '}result from ${timeOfDay(received)}<//>`
-        : !complete ? html`<${Tag} kind="warn" icon="warn">incomplete<//>` : cut ? html`<${Tag} kind="warn" icon="warn">truncated: narrow it with topk()<//>` : html`<${Tag} kind="good" icon="good">complete<//>`}>
+      tools=${html`${state}${series.length > 0 && html`<button class="button small" data-test="csv" title="one row for each sample, with times in UTC" onClick=${download}>Download CSV</button>`}`}>
       ${series.length === 0 ? html`<${None} icon="search" title="No series match">Check the tenant, the labels and the time range.<//>`
         : show === 'graph' && resultType === 'matrix' ? html`<${Lines} series=${series} stacked=${stacked} from=${from} to=${to} step=${step} onSelect=${onSelect} />` : html`<${ResultTable} series=${series} />`}
     <//>`

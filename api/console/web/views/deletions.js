@@ -22,7 +22,7 @@ export function Deletions({ tenant, me }) {
         <li key=${d.id}>
           <div class="row tight"><b>Deletion ${d.id}</b>${!tenant && html`<a class="link" href=${to(['tenants', d.tenant])}>${d.tenant}</a>`}
             <span class="soft small">${ago(d.created)} by ${d.created_by}</span><div class="spread" />
-            ${d.state === 'pending' && me.can('operator') && html`<button class="button small" onClick=${() => setUndoing(d)} data-test="undo">Undo</button>`}</div>
+            ${d.state === 'pending' && !d.series_retention && me.can('operator') && html`<button class="button small" onClick=${() => setUndoing(d)} data-test="undo">Undo</button>`}</div>
           ${d.selectors.map((s) => html`<code class="small">${s}</code>`)}
           <span class="small soft">from ${d.start || 'the oldest sample'} to ${d.end}</span>
           <${Progress} d=${d} />
@@ -38,6 +38,7 @@ function Progress({ d }) {
   const shown = steps.slice(0, d.erased_in_bucket || d.state === 'erased_on_nodes' ? 4 : 3) // a cluster may have no bucket
   return html`
     <div class="row tight">${shown.map((step, i) => i <= done ? html`<${Tag} kind="good" icon="good">${step}<//>` : html`<${Tag}>not yet ${step}<//>`)}</div>
+    ${d.series_retention && html`<p>It is a step of series_retention, which keeps these series for ${d.series_retention}.</p>`}
     ${d.state === 'pending' && html`<p>It can be undone until ${d.final}.</p>`}
     ${d.state === 'erasing' && html`<p>The nodes are erasing the samples.</p>`}
     ${d.waits_for?.map((text) => html`<span class="small soft">${text}</span>`)}

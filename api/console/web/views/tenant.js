@@ -17,7 +17,8 @@ export function Tenant({ id, me }) {
   const route = useLive(path + '/ring?consistency=local', 5000)
   return html`
     <${Head} title=${id} about=${html`<a class="link" href=${to('tenants')}>all tenants</a>`}>
-      <a class="button" href=${to('cardinality', { tenant: id })}><${Icon} name="cardinality" size=${14} />Metrics</a>
+      <a class="button" href=${to('cardinality', { tenant: id })}><${Icon} name="cardinality" size=${14} />Cardinality</a>
+      <a class="button" href=${to('metrics', { tenant: id })}><${Icon} name="blocks" size=${14} />Metrics</a>
       <a class="button" href=${to('query', { tenant: id })}><${Icon} name="query" size=${14} />Query</a>
       <a class="button" href=${to('senders', { tenant: id })}><${Icon} name="senders" size=${14} />Send</a><//>
     ${!route.error && html`<${Disruption} of=${route.data?.disruption} tenant=${id} />`}
@@ -141,6 +142,7 @@ function Settings({ of, id }) {
           <dt>state</dt><dd>${t.state}</dd>
           ${row('local retention', 'retention', retention)}
           ${row('bucket retention', 'bucket_retention', retention)}
+          ${t.series_retention && html`<dt>series retention</dt><dd>${t.series_retention.map((r) => html`<div>${r.keep}: ${r.match ? html`<code class="small">${r.match}</code>` : 'all other series'}</div>`)}</dd>`}
           ${row('out-of-order window', 'out_of_order_window')}
           ${row('durability', 'durability', (d) => d !== 'fsync' ? d : t.fsync_since ? `fsync since ${t.fsync_since}` : 'fsync, waiting for all members')}
           ${row('identical senders', 'ha', (ha) => ha.enabled ? 'deduplicated' : 'not deduplicated')}

@@ -1,0 +1,254 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/muster-metrics/muster/api/seriesretention"
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/ship/shell"
+	"github.com/muster-metrics/muster/tsdb/exported"
+)
+
+// RetentionRule is the API representation of a rule of series_retention.
+type RetentionRule struct {
+	// Match is omitted in a rule for all other series.
+	Match *string   `json:"match,omitempty"`
+	Keep  *duration `json:"keep"`
+}
+
+func retentionRulesOf(list *clusterpb.SeriesRetention) (rules []RetentionRule) {
+	for _, r := range list.GetRules() {
+		rule := RetentionRule{Keep: new(durationOf(r.GetKeepMs()))}
+		if r.GetMatch() != nil {
+			rule.Match = new(state.SelectorText(r.GetMatch()))
+		}
+		rules = append(rules, rule)
+	}
+	return rules
+}
+
+// setSeriesRetention adds the rules to a spec. An empty list is like none.
+func setSeriesRetention(spec *clusterpb.TenantSpec, rules []RetentionRule) error {
+	if len(rules) == 0 {
+		return nil
+	}
+	spec.SeriesRetention = &clusterpb.SeriesRetention{}
+	for i, r := range rules[:min(len(rules), state.MaxRetentionRules+1)] { // State.Apply refuses too many rules
+		field := state.RetentionRuleField(i)
+		if r.Keep == nil {
+			return bad(field+".keep", "%s has no keep: give a duration such as 90d", field)
+		}
+		keep, err := r.Keep.milliseconds(field + ".keep")
+		if err != nil {
+			return err
+		}
+		rule := &clusterpb.SeriesRetentionRule{KeepMs: *keep}
+		if r.Match != nil {
+			if rule.Match, err = seriesretention.ParseMatch(*r.Match); err != nil {
+				return bad(field+".match", "%s.match: %v", field, err)
+			}
+		}
+		spec.SeriesRetention.Rules = append(spec.SeriesRetention.Rules, rule)
+	}
+	return nil
+}
+
+// retentionLimit returns the time for which a tenant's samples are kept without series_retention, in milliseconds, and the
+// field that sets it. 0 is unlimited.
+func (a *api) retentionLimit(st *state.State, t *clusterpb.Tenant) (ms int64, field string) {
+	config := st.TenantConfig(t)
+	if lacksBucket(a.node.Health()) {
+		return config.ConfiguredRetention, "retention"
+	}
+	return config.EventualBucketRetention(), "bucket_retention"
+}
+
+// checkSeriesRetention refuses a changed list that depends on more than the control state can check.
+func (a *api) checkSeriesRetention(put *clusterpb.PutTenant) error {
+	st, list := a.node.State(), put.GetSpec().GetSeriesRetention()
+	if proto.Equal(list, st.TenantWithData(put.GetId()).GetSpec().GetSeriesRetention()) {
+		return nil
+	}
+	settings := st.Settings()
+	added := exported.Names{settings.GetTenantLabel(), settings.GetReplicaLabel()}
+	limit, limitField := a.retentionLimit(st, &clusterpb.Tenant{Spec: put.GetSpec()})
+	for i, r := range list.GetRules() {
+		field := state.RetentionRuleField(i)
+		if state.ShorterRetention(limit, r.GetKeepMs()) && r.GetKeepMs() != 0 {
+			return bad(field+".keep", "%s.keep is %s, but the tenant keeps samples for only %s, and rules can only shorten that: raise %s too",
+				field, durationOf(r.GetKeepMs()), durationOf(limit), limitField)
+		}
+		for _, m := range r.GetMatch().GetMatchers() {
+			if added.Involves(m.GetName()) || slices.Contains(settings.GetIgnoredExternalLabels().GetNames(), m.GetName()) {
+				return bad(field+".match", "%s.match uses the label %s, which blocks in the bucket may show differently: select by another label", field, m.GetName())
+			}
+		}
+	}
+	return nil
+}
+
+// SeriesRetentionEffect describes a tenant's series_retention after a change or a dry run.
+type SeriesRetentionEffect struct {
+	Rules []RuleEffect `json:"rules"`
+	// Unmatched counts the series that keep the tenant's retention. It is omitted if counting has failed.
+	Unmatched *int64 `json:"unmatched_series,omitempty"`
+	// Until is set if the list shortens the life of some series. No sample is erased before that time.
+	Until string `json:"until,omitempty"`
+}
+
+// RuleEffect describes one rule of a SeriesRetentionEffect.
+type RuleEffect struct {
+	RetentionRule
+	// Cutoff is the time before which the rule's samples have expired.
+	Cutoff string `json:"cutoff"`
+	// Series counts the stored series whose first match is this rule. It is omitted if counting has failed.
+	Series *int64 `json:"series,omitempty"`
+}
+
+// seriesRetentionEffect describes the list in next, with warnings. It returns nil if the request concerns only other fields.
+func (a *api) seriesRetentionEffect(r *http.Request, st, next *state.State, id string, now int64) (*SeriesRetentionEffect, []string) {
+	was, is := st.Tenant(id), next.Tenant(id)
+	list := is.GetSpec().GetSeriesRetention()
+	if list == nil {
+		return nil, nil
+	}
+	w := warnings{subject: "tenant " + id + ": "}
+	limit, limitField := a.retentionLimit(next, is)
+	if i := slices.IndexFunc(list.GetRules(), func(r *clusterpb.SeriesRetentionRule) bool { return state.ShorterRetention(limit, r.GetKeepMs()) }); i >= 0 {
+		w.addf("%s keeps its series for only %s, because %s is shorter than its keep", state.RetentionRuleField(i), durationOf(limit), limitField)
+	}
+	dry, _ := isDryRun(r) // the caller reports an invalid value
+	isCheck := dry && proto.Equal(was.GetSpec(), is.GetSpec())
+	if proto.Equal(was.GetSpec().GetSeriesRetention(), list) && !isCheck {
+		return nil, w.lines
+	}
+	out := &SeriesRetentionEffect{Until: timeText(is.GetSeriesRetentionChange().GetUntilMs())}
+	for i, rule := range retentionRulesOf(list) {
+		out.Rules = append(out.Rules, RuleEffect{RetentionRule: rule, Cutoff: state.TimeText(state.ExpiryCutoff(list.GetRules()[i].GetKeepMs(), now))})
+	}
+	compiled := seriesretention.Compile(is)
+	if was != nil {
+		a.countByRule(r, &w, id, compiled, out)
+	}
+	for _, text := range compiled.ReachWarnings(next.RuleFiles(id)) {
+		w.addf("%s", text)
+	}
+	if was.GetSpec().GetSeriesRetention() == nil {
+		w.addf("`muster tenant apply` of releases up to 0.7.0 fails while any tenant has series_retention: upgrade the CLI wherever it runs")
+	}
+	if change := is.GetSeriesRetentionChange(); change != nil {
+		w.addf("%s; %s", shortenedText(change), undoText(id, change))
+	}
+	return out, w.lines
+}
+
+// dryRunCountTimeout limits the counting in a dry run. The CLI waits for two minutes.
+const dryRunCountTimeout = 90 * time.Second
+
+// countByRule counts the series of each rule. A failure only causes a warning, because a list must remain correctable.
+func (a *api) countByRule(r *http.Request, w *warnings, id string, list seriesretention.List, out *SeriesRetentionEffect) {
+	limit, err := a.timeoutOf(r)
+	if err != nil || a.cfg.CountSeries == nil {
+		return
+	}
+	limit /= 2 // the client must still be waiting when the change is proposed
+	if dry, _ := isDryRun(r); dry {
+		limit = dryRunCountTimeout
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), limit)
+	defer cancel()
+	all := [][]*labels.Matcher{{labels.MustNewMatcher(labels.MatchNotEqual, model.MetricNameLabel, "")}}
+	ruleOf := func(ls labels.Labels) string { return strconv.Itoa(list.FirstMatch(ls)) }
+	counts, notes, err := a.cfg.CountSeries(ctx, id, all, state.DeletionStart, a.node.Time().UnixMilli(), ruleOf)
+	if err != nil {
+		w.addf("the series of series_retention could not be counted, so check its selectors with queries: %v", err)
+		return
+	}
+	for _, text := range notes {
+		w.addf("%s", text)
+	}
+	out.Unmatched = new(counts["-1"])
+	for i := range out.Rules {
+		out.Rules[i].Series = new(counts[strconv.Itoa(i)])
+		if *out.Rules[i].Series == 0 && len(counts) > 0 {
+			w.addf("%s applies to no series: check its selector and the earlier rules; a regular expression must match the whole value", state.RetentionRuleField(i))
+		}
+	}
+}
+
+func shortenedText(change *clusterpb.SeriesRetentionChange) string {
+	cause := "series_retention shortens the life of some series"
+	if change.GetRestored() {
+		cause = "the cluster has been restored, and its series_retention may be outdated"
+	}
+	return fmt.Sprintf("%s: samples before a rule's cutoff are hidden, and are erased for good after %s", cause, state.TimeText(change.GetUntilMs()))
+}
+
+func undoText(id string, change *clusterpb.SeriesRetentionChange) string {
+	return fmt.Sprintf("until then, correcting the list brings them back, as does `%s`", undoCommand(id, change))
+}
+
+// undoCommand returns the command that sets the last list that was in force, or none.
+func undoCommand(id string, change *clusterpb.SeriesRetentionChange) string {
+	list := "default"
+	if change.GetFormer() != nil {
+		text, _ := json.Marshal(retentionRulesOf(change.GetFormer())) // strings cannot fail
+		list = shell.Word(string(text))
+	}
+	return "muster tenant set " + shell.Word(id) + " --series-retention " + list
+}
+
+// shortenedTenants returns the tenants whose series_retention has a change that can still be undone.
+func shortenedTenants(st *state.State) (all []*clusterpb.Tenant) {
+	st.WalkTenants("", func(t *clusterpb.Tenant) bool {
+		if t.GetSeriesRetentionChange() != nil {
+			all = append(all, t)
+		}
+		return true
+	})
+	return all
+}
+
+// restoredRetentionWarnings returns a warning for each tenant whose series a restore expires earlier.
+func restoredRetentionWarnings(st, next *state.State) (texts []string) {
+	for _, t := range shortenedTenants(next) {
+		if change := t.GetSeriesRetentionChange(); !proto.Equal(change, st.Tenant(t.GetId()).GetSeriesRetentionChange()) {
+			texts = append(texts, fmt.Sprintf("tenant %s: %s; %s", t.GetId(), shortenedText(change), undoText(t.GetId(), change)))
+		}
+	}
+	return texts
+}
+
+// maxShortenedAlarms is the number of tenants with a shorter series_retention that the status describes one by one.
+const maxShortenedAlarms = 10
+
+// addShortenedRetentions warns of each series_retention that is about to erase samples for the first time.
+func (o *Status) addShortenedRetentions(st *state.State) {
+	var others []string
+	for i, t := range shortenedTenants(st) {
+		if i >= maxShortenedAlarms {
+			others = append(others, t.GetId())
+			continue
+		}
+		change := t.GetSeriesRetentionChange()
+		o.warn(alarmSeriesRetention, []Step{
+			{When: "shows the hidden series and times", Command: "muster series deletions --tenant " + shell.Word(t.GetId())},
+			{When: "brings the samples back", Command: undoCommand(t.GetId(), change)},
+		}, "tenant %s: %s", t.GetId(), shortenedText(change))
+	}
+	if len(others) > 0 {
+		o.warn(alarmSeriesRetention, []Step{{When: "shows the hidden series and times", Command: "muster series deletions"}},
+			"series_retention is about to erase samples of %d more tenants: %s", len(others), state.ShortList(others))
+	}
+}

@@ -1,0 +1,75 @@
+package metricuse
+
+import (
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/cluster/state/statetest"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/tsdb"
+)
+
+type trackedCluster struct {
+	*statetest.Cluster
+	now time.Time
+	cfg Config
+	key tsdb.Key
+}
+
+func newTrackedCluster(t *testing.T) *trackedCluster {
+	c := &trackedCluster{now: time.Date(2027, 1, 1, 12, 0, 0, 0, time.UTC)}
+	now := func() time.Time { return c.now }
+	c.Cluster = statetest.New(t, now, nil)
+	c.Join("n2")
+	c.Apply(&clusterpb.RaiseVersion{Version: uint32(state.MetricUse)})
+	c.key = tsdb.Key{Tenant: "a", Incarnation: c.PutTenant("a")}
+	c.cfg = Config{State: c.State, Now: now, File: filepath.Join(t.TempDir(), "uses.json"), Log: slog.New(slog.DiscardHandler)}
+	return c
+}
+
+func (c *trackedCluster) startTracker() *Tracker {
+	tracker := New(c.cfg)
+	tracker.load()
+	return tracker
+}
+
+func nameSelector(name string) []*labels.Matcher {
+	return []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, "__name__", name)}
+}
+
+func TestUsesOutlastARestartButNotAMembersDeparture(t *testing.T) {
+	c := newTrackedCluster(t)
+	tracker, began := c.startTracker(), c.now.UnixMilli()
+	tracker.Note(c.key, nameSelector("up"))
+	require.NoError(t, tracker.save())
+	c.now = c.now.Add(48 * time.Hour)
+	got := c.startTracker().Of(c.State().Tenant("a"))
+	require.Equal(t, began, got.SinceMs)
+	require.Equal(t, map[string]Day{"up": DayOf(began)}, got.Names)
+
+	c.Apply(&clusterpb.RemoveMember{Name: "n2", Force: true})
+	require.Equal(t, c.now.UnixMilli(), c.startTracker().Of(c.State().Tenant("a")).SinceMs)
+}
+
+func TestTooManySelectorsShortenTheTrackedTimeOfOnlyTheirTenant(t *testing.T) {
+	c := newTrackedCluster(t)
+	c.PutTenant("b")
+	tracker, began := c.startTracker(), c.now.UnixMilli()
+	for i := range 20_000 {
+		tracker.Note(c.key, nameSelector(fmt.Sprint("an_ordinary_metric_name_total_", i)))
+	}
+	require.Equal(t, began, tracker.Of(c.State().Tenant("a")).SinceMs)
+	for i := range 1000 {
+		tracker.Note(c.key, []*labels.Matcher{labels.MustNewMatcher(labels.MatchRegexp, "__name__", fmt.Sprint(i, ".*"))})
+	}
+	require.LessOrEqual(t, tracker.bytes, maxTenantBytes)
+	require.Equal(t, DayOf(began).EndMs(), tracker.Of(c.State().Tenant("a")).SinceMs, "the tracking resumes tomorrow")
+	require.Equal(t, began, tracker.Of(c.State().Tenant("b")).SinceMs)
+}

@@ -1,0 +1,62 @@
+package prom
+
+import (
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/promql/parser"
+
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/tsdb"
+)
+
+// Headers with which a client copies a tenant's samples.
+const (
+	// CopyHeader marks a request that does not count as a use of the metrics that it reads.
+	CopyHeader = "Muster-Copy"
+	// BucketUnreadHeader marks a response that may lack samples, because the cluster does not read its bucket.
+	BucketUnreadHeader = "Muster-Bucket-Unread"
+)
+
+// noteSelector records that a client has asked for a selector. Rules are not recorded, because their files show their reads.
+func (q *query) noteSelector(ms []*labels.Matcher) {
+	uses := q.api.cfg.MetricUses
+	switch s := q.scope; {
+	case s.forRule || s.forCopy:
+	case s.all:
+		uses.Note(tsdb.Key{}, ms)
+	default:
+		for _, t := range s.tenants(q.state) {
+			if s.grant == nil || allowsTenant(q.state, ms, t.GetId()) {
+				uses.Note(tsdb.Key{Tenant: t.GetId(), Incarnation: t.GetIncarnation()}, ms)
+			}
+		}
+	}
+}
+
+// allowsTenant reports whether a selector's matchers on the tenant label match a tenant.
+func allowsTenant(st *state.State, ms []*labels.Matcher, id string) bool {
+	for _, m := range ms {
+		if m.Name == st.Settings().GetTenantLabel() && !m.Matches(id) {
+			return false
+		}
+	}
+	return true
+}
+
+// noteExpression records the selectors of an expression.
+func (q *query) noteExpression(expr parser.Expr) {
+	if q.scope.forRule || q.api.cfg.MetricUses == nil {
+		return
+	}
+	parser.Inspect(expr, func(node parser.Node, _ []parser.Node) error {
+		switch n := node.(type) {
+		case *parser.VectorSelector:
+			q.noteSelector(n.LabelMatchers)
+		case *parser.Call:
+			if n.Func.Name == "info" { // reads this metric without a selector
+				q.noteSelector([]*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, model.MetricNameLabel, "target_info")})
+			}
+		}
+		return nil
+	})
+}
