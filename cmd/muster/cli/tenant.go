@@ -41,6 +41,7 @@ func tenantCommand(std stdio) *cli.Command {
 			tenantRing(std),
 			tenantUsage(std),
 			tenantMetrics(std),
+			tenantExport(std),
 			tenantRelabel(std),
 			tenantToken(std),
 		},

@@ -1,0 +1,172 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/urfave/cli/v2"
+
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/cmd/muster/display"
+	"github.com/muster-metrics/muster/cmd/muster/export"
+	"github.com/muster-metrics/muster/cmd/muster/remote"
+	"github.com/muster-metrics/muster/ship/shell"
+)
+
+func tenantExport(std stdio) *cli.Command {
+	return &cli.Command{
+		Name: "export", Usage: "write a tenant's samples to a directory of Prometheus blocks", ArgsUsage: "ID DIR",
+		Description: "DIR must be new or empty. Repeating the command continues an interrupted export, or adds the\n" +
+			"newer samples to a finished one. With a tenant's token, --server is a node's --remote-write.address.",
+		Flags: []cli.Flag{
+			&cli.StringSliceFlag{Name: "match", Usage: "export only the series that match this selector; repeat the flag for each further selector"},
+			&cli.StringFlag{Name: "start", Usage: "time of the first sample: " + timeForms, DefaultText: "the oldest sample since 1970"},
+			&cli.StringFlag{Name: "end", Usage: "time of the last sample", DefaultText: "the newest sample"},
+			&cli.BoolFlag{Name: "skip-incomplete", Usage: "export what is available of incomplete time ranges, and list them, instead of failing"},
+		},
+		Action: func(c *cli.Context) error { return exportTenant(c, std, c.Args().Get(0), c.Args().Get(1)) },
+	}
+}
+
+// maxFutureMs is the longest future_window, and so bounds the newest sample.
+const maxFutureMs = 366 * state.Day
+
+func exportTenant(c *cli.Context, std stdio, id, dir string) error {
+	times, err := importRange(c)
+	if err != nil {
+		return err
+	}
+	o := export.Options{
+		Dir: dir, Identity: exportIdentity(c, id), StartMs: times[0], EndMs: times[1], NowMs: time.Now().UnixMilli(),
+		SkipIncomplete: c.Bool("skip-incomplete"), Notef: std.progress(c),
+	}
+	if !c.IsSet("start") {
+		o.StartMs = 0
+	}
+	if !c.IsSet("end") {
+		o.EndMs = max(o.NowMs, o.StartMs) + maxFutureMs
+	}
+	if o.Selectors, err = importSelectors(c); err != nil {
+		return err
+	}
+	if len(o.Selectors) == 0 {
+		o.Selectors = [][]*labels.Matcher{nil}
+	}
+	cl, err := newClient(c)
+	if err != nil {
+		return err
+	}
+	defer cl.http.CloseIdleConnections()
+	if err := checkReadable(c, cl, id); err != nil {
+		return err
+	}
+	o.Client = cl.remote(id)
+	got, err := export.Run(c.Context, o)
+	if err != nil {
+		return exportFailure(err)
+	}
+	for _, s := range got.Skipped {
+		warn(c, fmt.Sprintf("skipped: the samples from %s to %s may be incomplete: %s", s.Start.Format(time.RFC3339), s.End.Format(time.RFC3339), s.Reason))
+	}
+	if wantsJSON(c) {
+		return std.json(got)
+	}
+	std.printf("exported %d samples of tenant %s in %s to %s\n", got.Samples, id, display.Plural(got.Blocks, "block"), dir)
+	if got.Blocks == 0 {
+		warn(c, "no sample was found: check --match, --start and --end")
+		return nil
+	}
+	std.notef("Prometheus deletes the older blocks unless you start it with --storage.tsdb.path %s --storage.tsdb.retention.time 100y\n", shell.Word(dir))
+	return nil
+}
+
+// exportIdentity implements export.Options.Identity.
+func exportIdentity(c *cli.Context, id string) string {
+	text := "tenant " + id
+	for _, selector := range slices.Sorted(slices.Values(matchFlags(c))) {
+		text += " --match " + shell.Word(selector)
+	}
+	for _, flag := range []string{"start", "end"} {
+		if c.IsSet(flag) {
+			text += " --" + flag + " " + shell.Word(c.String(flag))
+		}
+	}
+	return text
+}
+
+// checkReadable fails at once if the node cannot be reached, or does not let the client read the tenant.
+func checkReadable(c *cli.Context, cl *client, id string) error {
+	r := getRequest(tenantPath(id))
+	r.query = url.Values{"consistency": {"local"}}
+	if cl.isTenant() {
+		r = getRequest("/api/v1/tenant")
+		r.tenant = id
+	}
+	_, err := sendRequest(c, r)
+	return err
+}
+
+func exportFailure(err error) error {
+	f := failureOf(err)
+	switch {
+	case errors.Is(err, export.ErrOtherContent):
+		f.Code, f.Next = exitUsage, "give a new directory, or the same tenant and flags to continue its export"
+	case errors.As(err, new(*remote.IncompleteError)):
+		f.Next = "repeat the command once `muster cluster status` is healthy, or add --skip-incomplete; the finished blocks are kept"
+	case f.Next == "":
+		f.Next = "repeat the command to continue"
+	}
+	return f
+}
+
+// failureOf returns a failure with the text of err, and the exit code and advice of any failure that it wraps.
+func failureOf(err error) *failure {
+	out := failure{Code: exitFailed, cause: err}
+	if f, ok := errors.AsType[*failure](err); ok {
+		out = *f
+	}
+	out.Text = err.Error()
+	return &out
+}
+
+// progress returns a function that prints to stderr, unless that may have only a JSON error.
+func (s stdio) progress(c *cli.Context) func(format string, args ...any) {
+	if wantsJSON(c) {
+		return func(string, ...any) {}
+	}
+	return s.notef
+}
+
+// remote returns a client for a tenant's raw samples.
+func (cl *client) remote(tenant string) *remote.Client {
+	send := func(ctx context.Context, path string, query url.Values, body []byte) (*http.Response, error) {
+		r := request{method: http.MethodGet, path: path, query: url.Values{}, forCopy: true}
+		maps.Copy(r.query, query)
+		if cl.isTenant() {
+			r.tenant = tenant
+		} else {
+			r.query.Set("tenant", tenant)
+		}
+		if body != nil {
+			r.method, r.stream, r.streamType = http.MethodPost, bytes.NewReader(body), "application/x-protobuf"
+		}
+		req, err := cl.build(ctx, r)
+		if err != nil {
+			return nil, err
+		}
+		resp, err := cl.http.Do(req)
+		if err != nil {
+			return nil, cl.unreachable(err)
+		}
+		return resp, nil
+	}
+	return &remote.Client{Send: send, Refusal: func(status int, body []byte) error { return refusal(status, body) }}
+}
