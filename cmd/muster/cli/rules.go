@@ -20,6 +20,7 @@ func rulesCommand(std stdio) *cli.Command {
 		Name: "rules", Usage: "manage recording and alerting rules",
 		Subcommands: []*cli.Command{
 			rulesApply(std),
+			rulesBackfill(std),
 			{
 				Name: "list", Usage: "list the rule groups with their owners, lag and errors",
 				Flags:  []cli.Flag{&cli.StringFlag{Name: "tenant", Aliases: []string{"t"}, Usage: "tenant whose groups are listed", DefaultText: "all tenants"}},
