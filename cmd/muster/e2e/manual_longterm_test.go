@@ -92,9 +92,8 @@ func TestLongTermStorageAsTheManualSetsItUp(t *testing.T) {
 	testkit.Eventually(t, "Prometheus reads the bucket", func() error {
 		return p.responds("", "http://"+p.ports["9090"]+"/api/v1/query", url.Values{"query": {"sum_over_time(old[30d])"}}, `"3"\]`)
 	})
-	p.save("export.token", p.newTenantToken("team-a", "--access", "read"))
 	p.send(sample{series, now.UnixMilli(), 7})
-	p.follow("docs/query.md", "Export with promtool")
+	p.cli(0, "tenant", "export", "team-a", p.dir+"/export")
 	require.Contains(t, p.shell("mkdir export/wal; promtool tsdb dump export"), fmt.Sprintf("%s 7 %d\n", series, now.UnixMilli()))
 }
 

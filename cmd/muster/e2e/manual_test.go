@@ -206,6 +206,7 @@ func (m manual) use(page, language, text string) {
 	case page == rulesPage: // this page is tested by TestRulesAsTheManualSetsThemUp
 	case page == "docs/secure.md", page == "docs/load-balancers.md": // these pages are tested by TestTheManualInSequenceLosesNoSample
 	case begins("- action: keep"): // this example is tested by TestThanosAsTheManualRunsIt
+	case page == keepYearsPage: // this page is tested by TestKeepingWhatMattersAsTheManualSays
 	case begins("# shop.yml"): // this example is tested by TestMovingRulesAsTheManualSays
 	case begins("curl "):
 		if !testkit.Integration { // only integration tests may run external programs such as curl

@@ -62,12 +62,13 @@ func TestReadingCommands(t *testing.T) {
 	b.write(0, "a", samples...)
 	at := fmt.Sprint(now.Unix())
 	times := strings.NewReplacer(at, "TIME", fmt.Sprint(now.Add(-time.Minute).Unix()), "BEFORE",
-		now.UTC().Format(time.RFC3339), "TIME", now.Format(time.RFC3339), "TIME", now.Format("15:04:05"), "TIME")
+		now.UTC().Format(time.RFC3339), "TIME", now.Format(time.RFC3339), "TIME", now.UTC().Format(time.DateTime), "TIME", now.Format("15:04:05"), "TIME")
 	var text strings.Builder
 	for _, line := range []string{
 		"query -t a --time " + at + " m",
 		"query -t a --time " + at + " count(m)",
 		"query -t a --time " + at + " -o json sum(m)",
+		"query -t a --time " + at + " -o csv m",
 		"query --all-tenants --time " + at + " m",
 		"query -t a --start " + at + " --end " + at + " --step 30s m",
 		"query -t a --time " + at + " absent_metric",

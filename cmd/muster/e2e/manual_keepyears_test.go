@@ -1,0 +1,92 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/cmd/muster/server"
+	"github.com/muster-metrics/muster/scripts/testkit"
+	"github.com/muster-metrics/muster/scripts/testkit/apitest"
+)
+
+const keepYearsPage = "docs/keep-years.md"
+
+func TestKeepingWhatMattersAsTheManualSays(t *testing.T) {
+	withHistory(t, 3, func(t *testing.T, b *historyBed) {
+		b.cli(0, "tenant", "create", "team-a")
+		series, dir := labels.FromStrings("__name__", "http_requests_total", "job", "shop"), t.TempDir()
+		for _, days := range []time.Duration{50, 3} {
+			var times []int64
+			for minute := range time.Duration(120) {
+				times = append(times, time.Now().Add(-days*oneDay+(minute-60)*time.Minute).UnixMilli())
+			}
+			block := apitest.Block{ID: ulid.Make(), Series: []apitest.BlockSeries{apitest.FloatSeries(series, func(at int64) float64 { return float64(at / 500) }, times...)}}
+			require.NoError(t, block.Write(dir))
+		}
+		b.cli(0, "bucket", "import", "-t", "team-a", dir)
+		b.write(0, "team-a", sample{series, time.Now().UnixMilli(), 1})
+		b.cli(0, "settings", "set", "deletion_delay=5m")
+		b.followGuide(readDoc(t, keepYearsPage))
+
+		b.await("the raw series are erased", func() bool { return b.stepsAreErased("30d") })
+		require.Empty(t, b.alarms(0))
+		require.Empty(t, b.query(1, "-t", "team-a", "--time", "now-50d", "http_requests_total"))
+		require.Len(t, b.query(1, "-t", "team-a", "--time", "now-3d", "http_requests_total"), 1)
+		require.Contains(t, b.cli(2, "query", "-t", "team-a", "--time", "now-50d", "job:http_requests:rate5m"), `job="shop"}  2`)
+	})
+}
+
+func TestExportsAndCopiesAsTheManualSays(t *testing.T) {
+	withHistory(t, 1, func(t *testing.T, b *historyBed) {
+		dir := t.TempDir()
+		local := strings.NewReplacer(" team-a.blocks -", " "+dir+"/team-a.blocks -", " to team-a.blocks", " to "+dir+"/team-a.blocks", " renamed.blocks", " "+dir+"/renamed.blocks",
+			" team-a.token", " "+dir+"/team-a.token", " node.snapshot", " "+dir+"/node.snapshot", " backup/", " "+dir+"/backup/", "10.0.0.1:19291", b.nodes[0].cfg.Write, " NAME", " test")
+		b.cli(0, "tenant", "create", "team-a", "--out-of-order-window", "1d")
+		for _, tenant := range []string{"team-a", "default-tenant"} {
+			for _, age := range []time.Duration{3 * time.Hour, 0} {
+				b.write(0, tenant, sample{labels.FromStrings("__name__", "up", "job", "=1+1"), time.Now().Add(-age).UnixMilli(), 1})
+			}
+		}
+		b.cli(0, "settings", "set", "tenant_auth=token")
+		b.awaitListing()
+		require.NoError(t, os.WriteFile(filepath.Join(dir, "team-a.token"), []byte(b.newTenantToken("team-a", "--access", "read")), 0o600))
+		b.followGuide(local.Replace(readDoc(t, "docs/export.md")))
+		require.Contains(t, b.cli(0, "query", "-t", "shop", "-o", "csv", "count_over_time(up[1d])"), `,"'=1+1",2`)
+
+		saving, restoring, _ := strings.Cut(local.Replace(sectionOf(t, "docs/backup.md", "Back up a running node")), "To restore them")
+		b.followGuide(saving)
+		require.NoError(t, os.Remove(filepath.Join(dir, "node.snapshot")))
+		b.followGuide(saving)
+		b.stop(0)
+		fresh := slottedBed(t, 1, 1, fewSlots, func(c *server.Config) { c.Bucket = bucketConfig(t.TempDir()) })
+		fresh.followGuide(restoring)
+		require.Contains(t, fresh.cli(0, "query", "-t", "default-tenant", "count_over_time(up[1d])"), "  2")
+	})
+}
+
+func TestPushingAValueAsTheManualSays(t *testing.T) {
+	t.Parallel()
+	testkit.Long(t)
+	if exec.Command(testkit.Program(t, "promtool"), "push", "metrics", "--help").Run() != nil {
+		testkit.NotRun(t, "promtool is older than 2.46")
+	}
+	b := newBed(t, 1, 1)
+	b.cli(0, "settings", "set", "tenant_auth=token")
+	b.cli(0, "tenant", "create", "team-a")
+	b.save("team-a.token", b.newTenantToken("team-a"))
+	section := sectionOf(t, "docs/send.md", "From a script")
+	cmd := exec.Command("bash", "-ec", strings.Replace(commandsIn(section)[0], "10.0.0.1:19291", b.nodes[0].cfg.Write, 1))
+	cmd.Dir = b.dir
+	out, err := cmd.CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	require.Contains(t, fmt.Sprint(b.query(0, "-t", "team-a", matchIn(t, section, "alert on `(.*?)`")+" < 600")), "backup")
+}
