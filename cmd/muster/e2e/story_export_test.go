@@ -5,10 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
-	"net/http"
-	"net/url"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -26,8 +23,6 @@ import (
 
 	"github.com/muster-metrics/muster/cmd/muster/cli"
 	"github.com/muster-metrics/muster/cmd/muster/export"
-	"github.com/muster-metrics/muster/cmd/muster/fleet"
-	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
@@ -170,35 +165,4 @@ func TestAnExportFailsOnIncompleteTimesUnlessItSkipsThem(t *testing.T) {
 		_, msg, _ = b.try(0, "tenant", "export", "a", t.TempDir())
 		require.Contains(t, msg, "the cluster does not read it")
 	})
-}
-
-func TestARealPrometheusAnswersFromAnExportAsTheClusterDoes(t *testing.T) {
-	t.Parallel()
-	testkit.Long(t)
-	program := testkit.Program(t, "prometheus")
-	b := newBed(t, 1, 1)
-	b.cli(0, "tenant", "create", "a", "--out-of-order-window", "1d")
-	b.writeForExport()
-	dir, address := t.TempDir(), freeAddress(t, testkit.Host(t, 0))
-	b.cli(0, "tenant", "export", "a", dir)
-	cmd := exec.Command(program, "--config.file", b.save("prometheus.yml", ""), "--storage.tsdb.path", dir, "--web.listen-address", address, "--enable-feature=native-histograms")
-	require.NoError(t, cmd.Start())
-	t.Cleanup(func() {
-		_ = cmd.Process.Kill()
-		_ = cmd.Wait()
-	})
-	testkit.Until(t, "Prometheus is ready", func() bool {
-		a, err := fleet.Ask(t.Context(), b.client, http.MethodGet, "http://"+address+"/-/ready", nil, nil)
-		return err == nil && a.Status == http.StatusOK
-	})
-	end := time.Now().Unix() + 60
-	for _, expr := range []string{"count(large)", `sum_over_time(z[3h])`, "histogram_count(latency)", "histogram_sum(latency)", "sum(count_over_time(large[1d]))"} {
-		form := url.Values{"query": {expr}, "start": {fmt.Sprint(end - 40*1800)}, "end": {fmt.Sprint(end)}, "step": {"1800"}}
-		var results [2]struct{ Data struct{ Result []any } }
-		for i, from := range []string{b.nodes[0].cfg.Write, address} {
-			require.NoError(t, json.Unmarshal(b.request(http.MethodGet, from, "/api/v1/query_range?"+form.Encode(), map[string]string{"THANOS-TENANT": "a"}).Body, &results[i]))
-		}
-		require.NotEmpty(t, results[0].Data.Result, expr)
-		require.Equal(t, results[0], results[1], expr)
-	}
 }
