@@ -58,7 +58,7 @@ func (w *world) lacking(set sampleSet, wanted []sample) []sample {
 
 // checkListing checks the first invariant if the node has a new catalogue.
 func (w *world) checkListing(n *node) {
-	listed := n.Catalogue.Latest()
+	listed := n.Bucket.Catalogue.Latest()
 	if listed == nil || listed == n.checked || listed.ListedMs <= w.changed.UnixMilli() || n.Cluster.State().Tenant(tenant) == nil {
 		return
 	}
@@ -142,7 +142,7 @@ func (w *world) checkNoLoss() {
 }
 
 func (w *world) listedLosses() error {
-	listed, err := w.primary.Catalogue.Current(tenant)
+	listed, err := w.primary.Bucket.Catalogue.Current(tenant)
 	if losses := lossesOf(listed); len(losses) > 0 {
 		return fmt.Errorf("the catalogue has the losses %v", losses)
 	}

@@ -82,7 +82,7 @@ func (w *world) upload(blocks int) {
 }
 
 func (w *world) ship() {
-	uploads, err := w.primary.Shipper.Sync(w.t.Context())
+	uploads, err := w.primary.Bucket.Shipper.Sync(w.t.Context())
 	if err != nil {
 		w.detail("%s cannot upload: %v", w.primary.name, err)
 	}
@@ -142,7 +142,7 @@ func (w *world) returnBlock() {
 	i := w.random.IntN(len(w.vanished))
 	v := w.vanished[i]
 	w.vanished = slices.Delete(w.vanished, i, i+1)
-	isLost := func() bool { return slices.Contains(lossesOf(w.primary.Catalogue.Latest()), v.id) }
+	isLost := func() bool { return slices.Contains(lossesOf(w.primary.Bucket.Catalogue.Latest()), v.id) }
 	wasLost := isLost()
 	w.putBack(v)
 	w.list()

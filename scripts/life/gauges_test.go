@@ -111,7 +111,7 @@ func (c *cluster) checkCaches(descriptors []os.DirEntry) (count int) {
 	}
 	limit := 0
 	for _, n := range c.nodes {
-		if listed := n.run.Catalogue.Latest(); listed != nil && !n.hasGateway.Load() {
+		if listed := n.run.Bucket.Catalogue.Latest(); listed != nil && !n.hasGateway.Load() {
 			limit += 2 * len(listed.Blocks)
 		}
 	}

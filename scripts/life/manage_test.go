@@ -62,7 +62,7 @@ func (c *cluster) checkCompacted() error {
 	if c.nodeCompactions.Load() == 0 && time.Since(testkit.Epoch) > day+windowDelay+maxOverdue {
 		return errors.New("no node has compacted blocks")
 	}
-	listed, err := c.nodes[0].run.Catalogue.Current("")
+	listed, err := c.nodes[0].run.Bucket.Catalogue.Current("")
 	if err != nil {
 		return err
 	}
@@ -133,7 +133,7 @@ func (c *cluster) checkSwept() error {
 // abandonUpload leaves the remains of a crash during an upload in the bucket, and returns their directory.
 func (c *cluster) abandonUpload(t *tenant) string {
 	st, id := c.nodes[0].run.Cluster.State(), ulid.MustNewDefault(time.Now())
-	uploads := ship.Uploads{Bucket: c.nodes[0].run.Catalogue.Bucket, Cluster: st.Cluster().GetId, Store: "crashed"}
+	uploads := ship.Uploads{Bucket: c.nodes[0].run.Bucket.Catalogue.Bucket, Cluster: st.Cluster().GetId, Store: "crashed"}
 	require.NoError(c.t, uploads.Note(c.t.Context(), ship.ImportTargetOf(st, st.Tenant(t.name)).Source(), nil, []ulid.ULID{id}))
 	dir := filepath.Join(c.bucket(), id.String())
 	require.NoError(c.t, os.MkdirAll(filepath.Join(dir, "chunks"), 0o700))

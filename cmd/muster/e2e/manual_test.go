@@ -63,7 +63,7 @@ func TestTheExampleBucketConfiguresANode(t *testing.T) {
 	require.Contains(t, string(cfg.Bucket), "secret_key: value-of-S3_SECRET_KEY")
 	n, err := server.New(cfg)
 	require.NoError(t, err)
-	require.NotNil(t, n.Shipper)
+	require.NotNil(t, n.Bucket.Shipper)
 	require.NoError(t, n.Close())
 }
 

@@ -42,7 +42,7 @@ func oneCopyReachesTheBucket(t *testing.T, nodes int) {
 		<-time.After(3 * window)
 		testkit.Eventually(b.t, "all blocks are shipped", func() error {
 			for _, n := range up {
-				if waiting := n.node.Shipper.Pending(); waiting > 0 {
+				if waiting := n.node.Bucket.Shipper.Pending(); waiting > 0 {
 					return fmt.Errorf("%d blocks wait on %s", waiting, n.cfg.Name)
 				}
 			}

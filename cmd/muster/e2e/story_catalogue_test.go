@@ -38,7 +38,7 @@ func receiverBlock(t *testing.T, dir, tenant string, at time.Time) apitest.Block
 func (b *bed) relist() {
 	testkit.Eventually(b.t, "the bucket is listed", func() error { return b.nodes[0].node.Cleaner.Relist(b.t.Context(), "") })
 	for _, n := range b.nodes {
-		require.NoError(b.t, n.node.Catalogue.Load(b.t.Context()))
+		require.NoError(b.t, n.node.Bucket.Catalogue.Load(b.t.Context()))
 	}
 }
 

@@ -37,8 +37,8 @@ func (b *bed) cutAndShip(tenant string) {
 	}
 	testkit.Eventually(b.t, "the blocks are in the bucket", func() error {
 		for i, n := range b.nodes {
-			if _, err := n.node.Shipper.Sync(b.t.Context()); err != nil || n.node.Shipper.Pending() > 0 {
-				return fmt.Errorf("n%d: %d blocks are not: %w", i+1, n.node.Shipper.Pending(), err)
+			if _, err := n.node.Bucket.Shipper.Sync(b.t.Context()); err != nil || n.node.Bucket.Shipper.Pending() > 0 {
+				return fmt.Errorf("n%d: %d blocks are not: %w", i+1, n.node.Bucket.Shipper.Pending(), err)
 			}
 		}
 		return nil
@@ -145,7 +145,7 @@ func TestADeletedTenantLeavesTheBucket(t *testing.T) {
 		b.write(0, "b", batch("m", 50, now)...)
 		require.NoError(t, b.nodes[2].node.TSDB.Cut(t.Context(), b.keyOf(2, "a")))
 		testkit.Eventually(b.t, "n3 uploads the block", func() error {
-			if n, err := b.nodes[2].node.Shipper.Sync(t.Context()); n == 0 {
+			if n, err := b.nodes[2].node.Bucket.Shipper.Sync(t.Context()); n == 0 {
 				return fmt.Errorf("nothing was uploaded: %w", err)
 			}
 			return nil

@@ -44,7 +44,7 @@ func TestADeniedObjectOfTheClusterStopsNoListing(t *testing.T) {
 				b.nodes[0].cfg.WrapBucket = func(inner objstore.Bucket) objstore.Bucket { return bucketWithDeniedObject{inner, denied} }
 				b.start(0)
 				time.Sleep(8 * listingInterval)
-				cache := b.nodes[0].node.Catalogue
+				cache := b.nodes[0].node.Bucket.Catalogue
 				require.Less(t, cache.Age(cache.Latest()), 3*listingInterval, b.alarms(0))
 				require.Contains(t, b.alarms(0), denied)
 			})

@@ -44,7 +44,7 @@ func TestALateSampleInDroppedTimesIsNotHiddenUntilTheGatewayLoadsIt(t *testing.T
 			b.cutTenant(i, "a")
 		}
 		for i := range 2 {
-			_, err := b.nodes[i].node.Shipper.Sync(t.Context())
+			_, err := b.nodes[i].node.Bucket.Shipper.Sync(t.Context())
 			require.NoError(t, err)
 		}
 		b.start(2)

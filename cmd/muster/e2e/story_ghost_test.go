@@ -233,7 +233,7 @@ func TestTheShipperBringsNoDeletedTenantBack(t *testing.T) {
 		b.start(last)
 		testkit.Eventually(b.t, "it is ready without a leader", b.nodes[last].node.Ready.Err)
 		require.Contains(t, b.nodes[last].node.TSDB.Keys(), dead[0], "it does not know better yet")
-		_, err := b.nodes[last].node.Shipper.Sync(t.Context())
+		_, err := b.nodes[last].node.Bucket.Shipper.Sync(t.Context())
 		require.NoError(t, err)
 		require.Empty(t, shipped())
 
@@ -252,7 +252,7 @@ func TestTheShipperBringsNoDeletedTenantBack(t *testing.T) {
 		thaw := b.freeze(last)
 		b.deleteTenant(0, "b")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		_, err = b.nodes[last].node.Shipper.Sync(ctx)
+		_, err = b.nodes[last].node.Bucket.Shipper.Sync(ctx)
 		cancel()
 		require.Error(t, err)
 		require.NotContains(t, shipped(), "b")
@@ -261,7 +261,7 @@ func TestTheShipperBringsNoDeletedTenantBack(t *testing.T) {
 			b.gone(t, key, now)
 		}
 		testkit.Eventually(b.t, "what lives is shipped", func() error {
-			if _, err := b.nodes[last].node.Shipper.Sync(t.Context()); err != nil || !shipped()["lives"] {
+			if _, err := b.nodes[last].node.Bucket.Shipper.Sync(t.Context()); err != nil || !shipped()["lives"] {
 				return fmt.Errorf("not in the bucket yet: %w", err)
 			}
 			return nil

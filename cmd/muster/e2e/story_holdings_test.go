@@ -37,7 +37,7 @@ func (b *bed) uploadSamples(at time.Time) {
 		b.cutTenant(i, "a")
 	}
 	for _, n := range b.nodes {
-		_, err := n.node.Shipper.Sync(b.t.Context())
+		_, err := n.node.Bucket.Shipper.Sync(b.t.Context())
 		require.NoError(b.t, err)
 	}
 }

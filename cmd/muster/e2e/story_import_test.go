@@ -87,7 +87,7 @@ func TestBucketImportSelectsVerifiesAndWaits(t *testing.T) {
 		run(0, "--dry-run", 0, 0, "601000 samples", "2 new, 0 already imported, 3 skipped", `adding {site="fra"}`, "are not imported")
 		run(0, "--timeout 5s", exitFailed, 2, "no Store Gateway serves 2 of the blocks")
 		for _, n := range b.nodes {
-			require.Len(t, n.node.Catalogue.Latest().Of("a"), 2)
+			require.Len(t, n.node.Bucket.Catalogue.Latest().Of("a"), 2)
 		}
 		run(1, "--no-wait -o json", 0, 2, `"present_blocks": 2`, `"queryable": false`)
 

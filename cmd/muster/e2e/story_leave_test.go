@@ -249,7 +249,7 @@ func TestBlocksInTheBucketAreShippedOnce(t *testing.T) {
 		uploaded := uploadedSamples(t, bucket)
 		require.NotZero(t, uploaded)
 		for _, n := range l.nodes[:l.last] {
-			_, err := n.node.Shipper.Sync(t.Context())
+			_, err := n.node.Bucket.Shipper.Sync(t.Context())
 			require.NoError(t, err)
 			require.Equal(t, uploaded, uploadedSamples(t, bucket), n.cfg.Name)
 		}

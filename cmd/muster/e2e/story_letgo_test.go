@@ -73,7 +73,7 @@ func formerOwnersLetGo(t *testing.T, b *bed, bucket string, soon func(*server.Co
 	b.requireAllTenantSamples(now, 3*series)
 	// Evicted series are written to blocks, which are uploaded like any other block.
 	for i := range b.nodes {
-		_, err := b.nodes[i].node.Shipper.Sync(t.Context())
+		_, err := b.nodes[i].node.Bucket.Shipper.Sync(t.Context())
 		require.NoError(t, err)
 	}
 	require.GreaterOrEqual(t, uploadedSamples(t, bucket), moved)

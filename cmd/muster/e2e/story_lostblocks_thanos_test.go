@@ -38,7 +38,7 @@ func TestAThanosCompactorWithItsOwnRetentionCausesNoLoss(t *testing.T) {
 			"--http-address", freeAddress(t, h.net+".9"), "--consistency-delay=0s", "--downsampling.disable", "--retention.resolution-raw=100d").CombinedOutput()
 		require.NoError(t, err, "%s", out)
 		h.relist()
-		require.Empty(t, h.nodes[0].node.Catalogue.Latest().Losses)
+		require.Empty(t, h.nodes[0].node.Bucket.Catalogue.Latest().Losses)
 		require.Equal(t, "6000 complete", h.result(0))
 		marks, _ = filepath.Glob(h.bucket + "/*/deletion-mark.json")
 		return marks

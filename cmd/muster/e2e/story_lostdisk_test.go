@@ -34,8 +34,8 @@ func loseDisk(t *testing.T, nodes int, change ...func(*server.Config)) *lostDisk
 	l.put(30)
 	for i := range l.nodes {
 		l.cutTenant(i, "a")
-		if shipper := l.nodes[i].node.Shipper; shipper != nil {
-			_, err := shipper.Sync(t.Context())
+		if bucket := l.nodes[i].node.Bucket; bucket != nil {
+			_, err := bucket.Shipper.Sync(t.Context())
 			require.NoError(t, err)
 		}
 	}
@@ -117,7 +117,7 @@ func TestALostDiskComesBack(t *testing.T) {
 		l.complete(0, 2)
 		for _, i := range []int{0, lastNode} {
 			l.cutTenant(i, "a")
-			_, err := l.nodes[i].node.Shipper.Sync(t.Context())
+			_, err := l.nodes[i].node.Bucket.Shipper.Sync(t.Context())
 			require.NoError(t, err)
 		}
 		require.Equal(t, l.samples, uploadedSamples(t, bucket))
@@ -148,7 +148,7 @@ func TestBackfilledSamplesWaitForTheBucket(t *testing.T) {
 
 		require.NoError(t, errors.Join(os.Symlink(bucket, link+".new"), os.Rename(link+".new", link)))
 		testkit.Eventually(l.t, "the backfilled blocks are uploaded", func() error {
-			_, err := l.nodes[lastNode].node.Shipper.Sync(t.Context())
+			_, err := l.nodes[lastNode].node.Bucket.Shipper.Sync(t.Context())
 			return err
 		})
 		require.Equal(t, l.samples, uploadedSamples(t, bucket))

@@ -68,7 +68,7 @@ func TestBlocksLeaveWhileTheirTenantMoves(t *testing.T) {
 func (b *bed) ship() {
 	b.t.Helper()
 	for _, n := range b.nodes {
-		_, err := n.node.Shipper.Sync(b.t.Context())
+		_, err := n.node.Bucket.Shipper.Sync(b.t.Context())
 		require.NoError(b.t, err)
 	}
 }

@@ -29,7 +29,7 @@ func (b *historyBed) uploadOn(age time.Duration, nodes ...int) {
 		require.NoError(b.t, b.nodes[i].node.TSDB.Cut(b.t.Context(), b.keyOf(i, "a")))
 	}
 	b.await("the block is uploaded", func() bool {
-		_, err := b.nodes[nodes[0]].node.Shipper.Sync(b.t.Context())
+		_, err := b.nodes[nodes[0]].node.Bucket.Shipper.Sync(b.t.Context())
 		return err == nil && len(b.blocksWith("meta.json")) > before
 	})
 }

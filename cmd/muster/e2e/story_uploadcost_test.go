@@ -67,7 +67,7 @@ func measureUploads(t *testing.T, nodes, series int, peakHeap func() uint64) {
 		runtime.GC()
 		peakHeap()
 		cpu, heap := processCPU(t), peakHeap()
-		uploads, err := b.nodes[0].node.Shipper.Sync(t.Context())
+		uploads, err := b.nodes[0].node.Bucket.Shipper.Sync(t.Context())
 		require.NoError(t, err)
 		cpu, heap = processCPU(t)-cpu, max(peakHeap(), heap)-heap
 		b.ship()

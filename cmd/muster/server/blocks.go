@@ -16,12 +16,12 @@ func (n *Node) localBlocks() blocks.Node {
 		UploadedBlocks: here.Uploaded,
 		UploadedBytes:  here.UploadedBytes,
 	}
-	if n.Shipper == nil {
+	if n.Bucket == nil {
 		return b
 	}
-	b.Bucket, b.NotUploaded = true, int64(n.Shipper.Pending())
-	b.OldestNotUploaded, b.LastUpload = timeText(n.Shipper.OldestPending()), timeText(n.ledger.LastUpload())
-	if since, err := n.bucket.Failing(); err != nil {
+	b.Bucket, b.NotUploaded = true, int64(n.Bucket.Shipper.Pending())
+	b.OldestNotUploaded, b.LastUpload = timeText(n.Bucket.Shipper.OldestPending()), timeText(n.ledger.LastUpload())
+	if since, err := n.Bucket.objects.Failing(); err != nil {
 		b.Error, b.FailingSince = reports.Excerpt(err), timeText(since)
 	}
 	return b
@@ -38,8 +38,8 @@ func timeText(t time.Time) string {
 // bucketBytes returns the size of a tenant's blocks in the bucket, or nil if this node does not
 // count the bucket's blocks.
 func (n *Node) bucketBytes(tenant string) *int64 {
-	if n.inventory == nil {
+	if n.Bucket == nil {
 		return nil
 	}
-	return n.inventory.Bytes(tenant)
+	return n.Bucket.inventory.Bytes(tenant)
 }

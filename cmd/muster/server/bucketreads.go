@@ -15,6 +15,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/bucket"
+	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/reader"
 	"github.com/muster-metrics/muster/ship/recheck"
 	"github.com/muster-metrics/muster/ship/stall"
@@ -24,23 +25,22 @@ import (
 // newBucketReads builds the client that reads the bucket, if the node has a bucket or Store Gateways.
 func (n *Node) newBucketReads() (err error) {
 	cfg := n.cfg.StoreGateway
-	if n.bucket != nil {
-		n.newRechecks()
-		cfg.Rechecks = n.rechecks
-	}
 	component := "gateway"
-	if len(cfg.Shards) == 0 {
-		if n.bucket == nil {
-			return nil
-		}
-		n.newBucketCache()
-		cfg.Cache = n.bucketCache
-		cfg.Timeout = bucket.RequestTimeout
-		component = "api"
+	hasGateways := len(cfg.Shards) > 0
+	if n.Bucket == nil && !hasGateways {
+		return nil
 	}
-	cfg.Catalogue = n.Catalogue
-	if n.holdings != nil {
-		cfg.Holdings = n.holdings
+	if b := n.Bucket; b != nil {
+		b.rechecks = n.newRechecks(b)
+		cfg.Rechecks = b.rechecks
+		cfg.Catalogue = b.Catalogue
+		cfg.Holdings = b.holdings
+		if !hasGateways {
+			b.cache = n.newBucketCache(b)
+			cfg.Cache = b.cache.Cache
+			cfg.Timeout = bucket.RequestTimeout
+			component = "api"
+		}
 	}
 	cfg.Busy = func() bool { return n.prom.HasQueue() || n.ruleGate.Waiting() > 0 || n.slowRuleGate.Waiting() > 0 }
 	cfg.Timing = n.cfg.Timing
@@ -53,17 +53,48 @@ func (n *Node) newBucketReads() (err error) {
 // defaultCacheBytes is the size of the bucket cache on a disk of at least ten times that size.
 const defaultCacheBytes = 10 << 30
 
-func (n *Node) newBucketCache() {
-	n.stallGuard = stall.New(n.bucket.Unmonitored(), n.cfg.Timing)
-	n.bucketCache = n.newBlockReader(n.stallGuard, n.Reg)
+// bucketCache is the cache through which queries read the bucket without Store Gateways.
+type bucketCache struct {
+	*reader.Cache
+	source       *stall.Bucket
+	catalogue    *catalogue.Cache
+	missingBytes func() int64 // disk space that the TSDBs need
+	interval     time.Duration
 }
 
-func (n *Node) newRechecks() {
-	n.rechecks = recheck.New(recheck.Config{
+func (n *Node) newBucketCache(b *Bucket) *bucketCache {
+	source := stall.New(b.objects.Unmonitored(), n.cfg.Timing)
+	return &bucketCache{
+		Cache:        n.newBlockReader(source, n.Reg),
+		source:       source,
+		catalogue:    b.Catalogue,
+		missingBytes: n.TSDB.Space().Missing,
+		interval:     n.cfg.Timing.Interval(2 * time.Second),
+	}
+}
+
+// run evicts the blocks that are no longer live, and yields disk space that the TSDBs need, until ctx is canceled.
+func (c *bucketCache) run(ctx context.Context) error {
+	timing.Every(ctx, c.interval, func() {
+		if c.Bytes() > 0 {
+			c.Retain(c.catalogue.Latest())
+			c.Shrink(c.missingBytes())
+		}
+	})
+	return nil
+}
+
+func (c *bucketCache) close() {
+	c.Close()
+	c.source.Stop()
+}
+
+func (n *Node) newRechecks(b *Bucket) *recheck.Checker {
+	return recheck.New(recheck.Config{
 		// No query waits for this reader, and it keeps no files between two calls.
-		Verify:      n.newBlockReader(n.bucket.Unmonitored(), nil).Verify,
-		CheckBucket: func(ctx context.Context) error { return ship.CheckReads(ctx, n.bucket) },
-		Catalogue:   n.Catalogue.Latest,
+		Verify:      n.newBlockReader(b.objects.Unmonitored(), nil).Verify,
+		CheckBucket: func(ctx context.Context) error { return ship.CheckReads(ctx, b.objects) },
+		Catalogue:   b.Catalogue.Latest,
 		Timing:      n.cfg.Timing,
 		Log:         n.component("ship"),
 	})
@@ -84,20 +115,13 @@ func (n *Node) newBlockReader(from objstore.Bucket, reg prometheus.Registerer) *
 	})
 }
 
-// trimBucketCache evicts the blocks that are no longer live, and yields disk space that the TSDBs need, until ctx is
-// canceled.
-func (n *Node) trimBucketCache(ctx context.Context) error {
-	timing.Every(ctx, n.cfg.Timing.Interval(2*time.Second), func() {
-		if n.bucketCache.Bytes() > 0 {
-			n.bucketCache.Retain(n.Catalogue.Latest())
-			n.bucketCache.Shrink(n.TSDB.Space().Missing())
-		}
-	})
-	return nil
-}
-
 // temporaryBytes implements tsdb.Config.TemporaryBytes.
-func (n *Node) temporaryBytes() int64 { return n.readMemory.Spilled() + n.bucketCache.Bytes() }
+func (n *Node) temporaryBytes() int64 {
+	if n.Bucket == nil || n.Bucket.cache == nil {
+		return n.readMemory.Spilled()
+	}
+	return n.readMemory.Spilled() + n.Bucket.cache.Bytes()
+}
 
 // reportGateways adds the status of each Store Gateway to a heartbeat.
 func (r *localReport) reportGateways(out *clusterpb.Report) {

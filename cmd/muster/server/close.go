@@ -14,9 +14,8 @@ func (n *Node) Close() error {
 	if n.bucketReads != nil {
 		errs = append(errs, n.bucketReads.Close())
 	}
-	if n.bucketCache != nil {
-		n.bucketCache.Close()
-		n.stallGuard.Stop()
+	if n.Bucket != nil {
+		n.Bucket.stopReads()
 	}
 	if n.Door != nil {
 		n.Door.Close()
@@ -37,8 +36,8 @@ func (n *Node) Close() error {
 	if n.blocks != nil {
 		n.blocks.Close()
 	}
-	if n.bucket != nil {
-		errs = append(errs, n.bucket.Close())
+	if n.Bucket != nil {
+		errs = append(errs, n.Bucket.Close())
 	}
 	if n.ledger != nil {
 		errs = append(errs, n.ledger.Close())

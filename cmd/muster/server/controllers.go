@@ -35,7 +35,7 @@ func (n *Node) newControllers() {
 		Cluster:      n.Cluster,
 		Space:        n.TSDB.Space(),
 		Record:       n.dropRecord,
-		HasBucket:    n.bucket != nil,
+		HasBucket:    n.Bucket != nil,
 		Now:          n.now,
 		DeletionTime: n.deletionTime,
 		MinInterval:  n.cfg.Timing.MinInterval,
@@ -46,59 +46,65 @@ func (n *Node) newControllers() {
 		Node:         n.cfg.Name,
 		Cluster:      n.Cluster,
 		Confirmed:    n.StateConfirmed.Load,
-		Catalogue:    n.Catalogue,
 		DeletionTime: n.deletionTime,
 		Timing:       n.cfg.Timing,
 		Log:          n.component("ship"),
 		Reg:          n.Reg,
 	}
-	if n.bucket != nil {
-		n.claim = n.newClaim()
-		purge.Rechecks = n.rechecks
-		purge.Claim = n.claim
-		purge.AllClusters = n.cfg.StoreGateway.AllClusters
-		purge.Reports = n.shipMembers.Reports
-		purge.Marker = &ship.Purger{
-			Bucket:    n.bucket,
-			Uploads:   n.uploads,
-			Inventory: n.inventory,
-			Now:       n.now,
-		}
-		purge.ScratchDir = n.rewriteDir()
-		purge.Limits = ship.RewriteLimits{SpareBytes: n.TSDB.Space().SpareForRewrite, Reclaimer: n.TSDB.Space(), HeapBytes: n.cfg.MemoryBudget / 8}
-		n.compaction = n.newCompaction(purge.ScratchDir, purge.Limits)
-		purge.MayDelete = n.compaction.MayDelete
+	if n.Bucket == nil {
+		n.Cleaner = cleaner.New(purge)
+		return
 	}
+	n.newBucketControllers(n.Bucket, purge)
+}
+
+// newBucketControllers builds the loops that own, clean, compact and check the bucket.
+func (n *Node) newBucketControllers(b *Bucket, purge cleaner.Config) {
+	b.claim = n.newClaim(b)
+	purge.Catalogue = b.Catalogue
+	purge.Rechecks = b.rechecks
+	purge.Claim = b.claim
+	purge.AllClusters = n.cfg.StoreGateway.AllClusters
+	purge.Reports = b.members.Reports
+	purge.Marker = &ship.Purger{
+		Bucket:    b.objects,
+		Uploads:   b.uploads,
+		Inventory: b.inventory,
+		Now:       n.now,
+	}
+	purge.ScratchDir = n.rewriteDir()
+	purge.Limits = ship.RewriteLimits{SpareBytes: n.TSDB.Space().SpareForRewrite, Reclaimer: n.TSDB.Space(), HeapBytes: n.cfg.MemoryBudget / 8}
+	b.compaction = n.newCompaction(b, purge.ScratchDir, purge.Limits)
+	purge.MayDelete = b.compaction.MayDelete
 	n.Cleaner = cleaner.New(purge)
-	if n.bucket != nil {
-		n.bucketWatch = &bucketwatch.Watcher{
-			Catalogue:  n.Catalogue,
-			Cleaner:    n.Cleaner,
-			Compaction: n.compaction,
-			Claim:      n.claim,
-			Rechecks:   n.rechecks,
-			Health:     n.Cluster.ReportedHealth,
-			History:    n.bucketReads,
-			State:      n.Cluster.State,
-			Timing:     n.cfg.Timing,
-		}
-		n.Reg.MustRegister(n.bucketWatch)
+	b.cleaner = n.Cleaner
+	b.watcher = &bucketwatch.Watcher{
+		Catalogue:  b.Catalogue,
+		Cleaner:    n.Cleaner,
+		Compaction: b.compaction,
+		Claim:      b.claim,
+		Rechecks:   b.rechecks,
+		Health:     n.Cluster.ReportedHealth,
+		History:    n.bucketReads,
+		State:      n.Cluster.State,
+		Timing:     n.cfg.Timing,
 	}
+	n.Reg.MustRegister(b.watcher)
 }
 
 func (n *Node) rewriteDir() string { return n.DataDir.Join("compaction") }
 
-func (n *Node) newCompaction(dir string, limits ship.RewriteLimits) *compaction.Worker {
+func (n *Node) newCompaction(b *Bucket, dir string, limits ship.RewriteLimits) *compaction.Worker {
 	return compaction.New(compaction.Config{
 		Node:          n.cfg.Name,
-		Store:         n.uploads.Store,
+		Store:         b.uploads.Store,
 		Dir:           dir,
 		Limits:        limits,
 		Cluster:       n.Cluster,
-		Bucket:        n.bucket,
-		Catalogue:     n.Catalogue,
-		Claim:         n.claim,
-		Rechecks:      n.rechecks,
+		Bucket:        b.objects,
+		Catalogue:     b.Catalogue,
+		Claim:         b.claim,
+		Rechecks:      b.rechecks,
 		ConfirmUpload: n.confirmUpload,
 		Replayed:      n.Ready.replayed.Load,
 		Now:           n.now,

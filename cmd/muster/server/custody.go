@@ -39,8 +39,8 @@ func (n *Node) newCustody() {
 		Every:     n.cfg.Timing.Round,
 		Log:       log,
 	}
-	if n.Shipper != nil {
-		cfg.Bucket = shippedBlocks{n.Shipper, n.ledger}
+	if n.Bucket != nil {
+		cfg.Bucket = shippedBlocks{n.Bucket.Shipper, n.ledger}
 	}
 	n.Evacuator = decommission.NewEvacuator(cfg)
 }

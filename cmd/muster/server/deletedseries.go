@@ -26,7 +26,7 @@ func (n *Node) newSeriesEraser() *deletedseries.Eraser {
 	// The ledger entry keeps the delay for readers of the bucket. The hint restores the entry if the shipper
 	// forgets it before the block is in place.
 	markShipped := func(key tsdb.Key, old ulid.ULID, meta *promtsdb.BlockMeta) error {
-		if bucket := n.bucket.ID(); !(blockdir.Block{BlockMeta: *meta}).ShippedTo(bucket) {
+		if bucket := n.Bucket.objects.ID(); !(blockdir.Block{BlockMeta: *meta}).ShippedTo(bucket) {
 			blockdir.MarkShipped(meta, bucket)
 		}
 		e := ship.Entry{

@@ -7,7 +7,7 @@
 //
 //	data directory
 //	storage      one TSDB per tenant, and adopted blocks, which older releases kept for removed nodes
-//	bucket       uploads blocks to object storage
+//	bucket       the components that exist only with object storage, which a Bucket owns
 //	cluster      membership and the control state, served on the member port
 //	entry        creates or joins a cluster as the flags specify
 //	ingest       the write path

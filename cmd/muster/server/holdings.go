@@ -9,13 +9,9 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-func (n *Node) openHoldings() {
-	n.holdings = holdings.Open(n.DataDir.Join("holdings.json"), n.ledger.LastUpload(), n.component("ship"))
-}
-
 func (n *Node) newHoldingsExchange() *holdings.Exchange {
 	return holdings.NewExchange(holdings.Config{
-		Record:    n.holdings,
+		Record:    n.Bucket.holdings,
 		Members:   n.members,
 		State:     n.Cluster.State,
 		Health:    n.Cluster.Health,
@@ -27,7 +23,7 @@ func (n *Node) newHoldingsExchange() *holdings.Exchange {
 
 // trustedCatalogue implements holdings.Config.Catalogue.
 func (n *Node) trustedCatalogue() *catalogue.Catalogue {
-	listed, doubt := n.Catalogue.Current("")
+	listed, doubt := n.Bucket.Catalogue.Current("")
 	if doubt == nil && !n.ledger.Doubted() {
 		return listed
 	}
@@ -36,8 +32,8 @@ func (n *Node) trustedCatalogue() *catalogue.Catalogue {
 
 // noteExpired implements tsdb.Config.Expiring.
 func (n *Node) noteExpired(ends map[tsdb.Key]int64) {
-	if n.holdings != nil {
-		n.holdings.NoteExpired(ends)
+	if n.Bucket != nil {
+		n.Bucket.holdings.NoteExpired(ends)
 	}
 }
 
@@ -50,7 +46,7 @@ func (n *Node) clusterHasBucket() bool {
 }
 
 // lacksSamplesOf implements ship.Config.Lacks.
-func (n *Node) lacksSamplesOf(l *catalogue.Loss) bool {
-	expired := n.holdings.ExpiredBefore(tsdb.Key{Tenant: l.Tenant, Incarnation: l.Owner}) > l.MinTime
-	return n.holdings.Missed(&l.Block) || (expired && !l.WasYoung())
+func (b *Bucket) lacksSamplesOf(l *catalogue.Loss) bool {
+	expired := b.holdings.ExpiredBefore(tsdb.Key{Tenant: l.Tenant, Incarnation: l.Owner}) > l.MinTime
+	return b.holdings.Missed(&l.Block) || (expired && !l.WasYoung())
 }

@@ -36,9 +36,9 @@ func (n *Node) newQueries() {
 	n.reader.ReadAdopted(n.Custodian)
 	n.reader.ReportWatermarks(n.watermarks.Answer)
 	n.reader.ReportShipped(n.shippedTo)
-	if n.Shipper != nil {
-		n.holdingsExchange = n.newHoldingsExchange()
-		n.shipMembers.Connect(n.Shipper, n.members, n.reader, n.Door.Dial, n.Cluster.State)
+	if b := n.Bucket; b != nil {
+		b.exchange = n.newHoldingsExchange()
+		b.members.Connect(b.Shipper, n.members, n.reader, n.Door.Dial, n.Cluster.State)
 	} else {
 		voter := ship.NewVoter(ship.Config{Sources: n.shippedTenants, Check: blockCheck(n.TSDB), AwaitsCut: n.TSDB.Usage().AwaitsCut})
 		peers.ServeVotes(voter, n.members, n.reader)
@@ -75,7 +75,7 @@ func (n *Node) newQueries() {
 
 		MetricUses: n.metricUses,
 	}
-	if n.Shipper != nil {
+	if n.Bucket != nil {
 		storeConfig.HasMarks = n.bucketHasMarks
 	}
 	n.store = store.New(storeConfig, n.TSDB, log, n.Reg)

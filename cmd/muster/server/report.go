@@ -12,7 +12,6 @@ import (
 	"github.com/muster-metrics/muster/cluster/repair"
 	"github.com/muster-metrics/muster/cluster/ruler/doubled"
 	"github.com/muster-metrics/muster/cluster/state"
-	"github.com/muster-metrics/muster/cmd/muster/bucketwatch"
 	"github.com/muster-metrics/muster/cmd/muster/datadir"
 	"github.com/muster-metrics/muster/cmd/muster/deletedseries"
 	"github.com/muster-metrics/muster/cmd/muster/quota"
@@ -22,7 +21,6 @@ import (
 	"github.com/muster-metrics/muster/ingest/rate"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
-	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/adopted"
 	"github.com/muster-metrics/muster/tsdb/durable"
@@ -40,16 +38,14 @@ type localReport struct {
 	tokens      *rate.Pool
 	bucketReads *history.Client // may be nil
 
-	dir       *datadir.Dir
-	limits    *oslimit.Limits
-	shards    *quota.Shards
-	db        *tsdb.DB
-	throttle  *throttle.Governor
-	dropper   *tenantdata.Dropper
-	adopted   *adopted.Stores
-	bucket    *ship.MonitoredBucket // the bucket and shipper fields are nil if no bucket is configured
-	shipper   *ship.Shipper
-	catalogue *bucketwatch.Watcher
+	dir      *datadir.Dir
+	limits   *oslimit.Limits
+	shards   *quota.Shards
+	db       *tsdb.DB
+	throttle *throttle.Governor
+	dropper  *tenantdata.Dropper
+	adopted  *adopted.Stores
+	bucket   *Bucket // nil if no bucket is configured
 
 	custodian  *decommission.Custodian
 	evacuator  *decommission.Evacuator
@@ -80,9 +76,7 @@ func (n *Node) connectReport() {
 		limits:      n.processLimits,
 		db:          n.TSDB,
 		adopted:     n.Adopted,
-		bucket:      n.bucket,
-		shipper:     n.Shipper,
-		catalogue:   n.bucketWatch,
+		bucket:      n.Bucket,
 		custodian:   n.Custodian,
 		evacuator:   n.Evacuator,
 		missed:      n.missed,
@@ -105,13 +99,13 @@ func (r *localReport) Report(out *clusterpb.Report) {
 	out.Announced = r.ingest.Announced()
 	out.Series = int64(r.db.HeadSeries())
 	out.DiskFreeBytes = cmp.Or(r.freeBytes.Get(r.measureDisk), out.GetDiskFreeBytes())
-	if r.shipper != nil {
-		out.HasBucket, out.BucketId, out.UnshippedBlocks = true, r.bucket.ID(), int64(r.shipper.Pending())
-		out.UnshippedExpiryMs, out.Catalogue = r.db.UnshippedExpiry(), r.catalogue.Status()
+	if b := r.bucket; b != nil {
+		out.HasBucket, out.BucketId, out.UnshippedBlocks = true, b.objects.ID(), int64(b.Shipper.Pending())
+		out.UnshippedExpiryMs, out.Catalogue = r.db.UnshippedExpiry(), b.watcher.Status()
 		if p := r.db.Usage().UploadProgress(); p != nil {
 			out.Uploads = &clusterpb.UploadProgress{WrittenMs: p.Written, BeforeMs: p.Before}
 		}
-		if since, err := r.bucket.Failing(); err != nil {
+		if since, err := b.objects.Failing(); err != nil {
 			out.BucketError, out.BucketFailingMs = reports.Excerpt(err), max(time.Since(since).Milliseconds(), 1)
 		}
 	}

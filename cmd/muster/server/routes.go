@@ -198,22 +198,25 @@ func (n *Node) newReports(senders *reports.Senders) map[string]admin.Report {
 
 // newBucketAdmin builds the handlers of imports and erasures.
 func (n *Node) newBucketAdmin() map[string]admin.Handler {
-	return bucketadmin.New(bucketadmin.Config{
+	cfg := bucketadmin.Config{
 		Node:          n.cfg.Name,
 		Cluster:       n.Cluster,
 		Members:       n.members,
 		ReadTimeout:   n.cfg.Timing.WithDefaults().Wait,
-		Bucket:        n.bucket,
-		Uploads:       n.uploads,
-		Claim:         n.claim,
-		Shipper:       n.Shipper,
-		Catalogue:     n.Catalogue,
 		History:       n.bucketReads,
 		Cleaner:       n.Cleaner,
 		ConfirmUpload: n.confirmUpload,
 		Now:           n.now,
 		Log:           n.component("ship"),
-	})
+	}
+	if b := n.Bucket; b != nil {
+		cfg.Bucket = b.objects
+		cfg.Uploads = b.uploads
+		cfg.Claim = b.claim
+		cfg.Shipper = b.Shipper
+		cfg.Catalogue = b.Catalogue
+	}
+	return bucketadmin.New(cfg)
 }
 
 // newRelabelTrial prepares a dry run of relabeling rules for a tenant that exists in the control
@@ -242,10 +245,10 @@ func must[T any](v T, err error) T {
 // expiringInBucket counts the blocks in the bucket that end at or before each tenant's limit. It
 // returns nil if this node does not count the bucket's blocks.
 func (n *Node) expiringInBucket(limits map[string]int64) *admin.BucketBlocks {
-	if n.inventory == nil {
+	if n.Bucket == nil {
 		return nil
 	}
-	blocks, bytes, counted := n.inventory.EndingBy(limits)
+	blocks, bytes, counted := n.Bucket.inventory.EndingBy(limits)
 	if !counted {
 		return nil
 	}

@@ -129,15 +129,8 @@ func (n *Node) runComponents(ctx context.Context, g *errgroup.Group) {
 		n.Ruler.Run,
 		n.notifier.Run,
 	}
-	if n.Shipper != nil {
-		components = append(components, n.claim.Run, n.Shipper.Run, n.Catalogue.Run, n.bucketWatch.Run, n.compaction.Run, n.Cleaner.RunSweeps, n.rechecks.Run)
-		g.Go(func() error { n.bucket.Run(ctx, n.warnBucketFails); return nil })
-	}
-	if n.holdings != nil {
-		components = append(components, n.holdingsExchange.Run)
-	}
-	if n.bucketCache != nil {
-		components = append(components, n.trimBucketCache)
+	if n.Bucket != nil {
+		components = append(components, n.Bucket.Run)
 	}
 	if n.bucketReads.HasGateways() {
 		components = append(components, n.bucketReads.Run)
@@ -159,8 +152,8 @@ func (n *Node) awaitLeader(ctx context.Context) {
 	for {
 		_, err := n.Cluster.Barrier(ctx)
 		if err == nil {
-			if n.holdings != nil {
-				n.holdings.Start(n.now(), n.Cluster.State().Cluster().GetBucketClaim())
+			if n.Bucket != nil {
+				n.Bucket.holdings.Start(n.now(), n.Cluster.State().Cluster().GetBucketClaim())
 			}
 			n.StateConfirmed.Store(true)
 			tenantdata.RemoveDeleted(n.TSDB, n.Cluster.State, n.log)

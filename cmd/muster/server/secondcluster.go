@@ -26,7 +26,7 @@ const (
 // its disk. The inputs are the control state and the bucket, so a restart changes nothing.
 func (n *Node) warnOfSecondCluster(ctx context.Context) {
 	st := n.Cluster.State()
-	if n.bucket == nil || !n.createdByInitSingle(st) {
+	if n.Bucket == nil || !n.createdByInitSingle(st) {
 		return
 	}
 	defer n.report.otherBackups.Store(nil)
@@ -57,7 +57,7 @@ func (n *Node) createdByInitSingle(st *state.State) bool {
 func (n *Node) checkOtherBackups(ctx context.Context, id string, created time.Time) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	names, err := backup.OfOlderClusters(ctx, snapshotBucket{n.bucket}, id, created)
+	names, err := backup.OfOlderClusters(ctx, snapshotBucket{n.Bucket.objects}, id, created)
 	if err != nil && len(names) == 0 {
 		return false
 	}

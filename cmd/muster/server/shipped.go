@@ -22,17 +22,17 @@ import (
 func (n *Node) mustShip(id adopted.StoreID, key tsdb.Key) bool {
 	st := n.Cluster.State()
 	s := st.StoreByID(id[:])
-	return n.Shipper != nil && s != nil && !s.GetInBucket() && st.Holder(ring.Store(s.GetNumber())) == nil &&
+	return n.Bucket != nil && s != nil && !s.GetInBucket() && st.Holder(ring.Store(s.GetNumber())) == nil &&
 		st.TenantWithData(key.Tenant).GetIncarnation() == key.Incarnation
 }
 
 // shippedTo implements read.ShippedTo. It returns the ID of the bucket if all of this node's samples
 // of the tenant in [mint, maxt] have been uploaded to it, and "" otherwise.
 func (n *Node) shippedTo(key tsdb.Key, mint, maxt int64) string {
-	if n.bucket == nil {
+	if n.Bucket == nil {
 		return ""
 	}
-	bucket := n.bucket.ID() // empty until the bucket is identified; until then, the local record of uploaded blocks may refer to another bucket
+	bucket := n.Bucket.objects.ID() // empty until the bucket is identified; until then, the local record of uploaded blocks may refer to another bucket
 	if bucket == "" || !n.TSDB.Uploaded(key, bucket, mint, maxt) {
 		return ""
 	}
@@ -68,7 +68,7 @@ func (n *Node) shippedTenants() []ship.Source {
 // confirmUpload checks with the leader that a tenant's blocks may be uploaded. It is a method so
 // that n.Cluster is read at call time, because the shipper is built before n.Cluster is set.
 func (n *Node) confirmUpload(ctx context.Context, s ship.Source) error {
-	if err := n.claim.Check(ctx, claim.Upload); err != nil {
+	if err := n.Bucket.claim.Check(ctx, claim.Upload); err != nil {
 		return err
 	}
 	return tenantdata.ConfirmUpload(ctx, n.Cluster, s)
@@ -85,5 +85,5 @@ func (n *Node) checkMergeSpace(bytes int64) error {
 
 // inheritUploads implements tsdb.Config.InheritUploads. The shipper is built after the TSDB.
 func (n *Node) inheritUploads(ctx context.Context, key tsdb.Key, inputs []ulid.ULID, output ulid.ULID, install func() error) error {
-	return n.Shipper.InheritUploads(ctx, key, inputs, output, install)
+	return n.Bucket.Shipper.InheritUploads(ctx, key, inputs, output, install)
 }

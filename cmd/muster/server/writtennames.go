@@ -20,17 +20,17 @@ func (n *Node) uploadForm() exported.Form {
 
 // bucketHasMarks implements store.Config.HasMarks.
 func (n *Node) bucketHasMarks(key tsdb.Key, mint, maxt int64) bool {
-	if n.Catalogue.Latest().HasMarks(key.Tenant, ring.Period{Begin: mint, End: maxt}) {
+	if n.Bucket.Catalogue.Latest().HasMarks(key.Tenant, ring.Period{Begin: mint, End: maxt}) {
 		return true
 	}
-	return n.uploadForm() == exported.Marked && n.Shipper.HasShipped(key, mint, maxt) // the catalogue lags
+	return n.uploadForm() == exported.Marked && n.Bucket.Shipper.HasShipped(key, mint, maxt) // the catalogue lags
 }
 
 // guessesNames implements admin.Config.GuessesNames.
 func (n *Node) guessesNames(tenant string, mint, maxt int64) bool {
-	if n.Catalogue == nil && n.bucketReads == nil {
-		return false
+	if n.Bucket == nil {
+		return n.bucketReads != nil // without a catalogue, the Store Gateways' blocks are unknown
 	}
-	current, doubt := n.Catalogue.Current(tenant)
+	current, doubt := n.Bucket.Catalogue.Current(tenant)
 	return doubt != nil || current.HasGuesses(tenant, ring.Period{Begin: mint, End: maxt})
 }
