@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/muster-metrics/muster/api/cause"
 	"github.com/muster-metrics/muster/cluster"
 	"github.com/muster-metrics/muster/cluster/consensus"
 	"github.com/muster-metrics/muster/cluster/entry"
@@ -21,7 +22,8 @@ import (
 type problem struct {
 	code    int
 	version uint64 // version of the object returned in a 412 response, sent as the ETag
-	unknown bool   // true if it is unknown whether the change was applied
+	causes  cause.Set
+	unknown bool // true if it is unknown whether the change was applied
 
 	Message string   `json:"error"`
 	Field   string   `json:"field,omitempty"`
@@ -128,7 +130,11 @@ func noLeader(err *cluster.NoLeaderError) *problem {
 
 // removedNode returns the error response of a node that was removed from its cluster.
 func removedNode(err *state.DismissedError) *problem {
-	return &problem{code: http.StatusForbidden, Message: err.Error(), Next: err.Remedy(), Since: momentText(err.Since())}
+	p := &problem{code: http.StatusForbidden, Message: err.Error(), Next: err.Remedy(), Since: momentText(err.Since())}
+	if err.Dismissal.GetKind() == clusterpb.Dismissal_REMOVED {
+		p.causes = cause.Set{cause.NodeRemoved}
+	}
+	return p
 }
 
 // momentText formats a time as RFC 3339. It returns "" for the zero time.
@@ -178,6 +184,7 @@ func (a *api) fail(w http.ResponseWriter, r *http.Request, err error) {
 	if p.code >= http.StatusInternalServerError {
 		a.log.Warn("admin request failed", "method", r.Method, "path", r.URL.Path, "status", p.code, "err", err)
 	}
+	p.causes.Write(w.Header())
 	if p.version != 0 {
 		w.Header().Set("ETag", etag(p.version))
 	}

@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -66,11 +64,14 @@ type Status struct {
 	NodeURL string `json:"node_url,omitempty"`
 }
 
-// IsSilent reports whether the status lists the named node as not responding.
-func (o *Status) IsSilent(node string) bool {
-	return slices.ContainsFunc(o.Problems, func(p string) bool { // matches the texts of silentText
-		return strings.HasPrefix(p, node+" has not responded") || strings.HasPrefix(p, node+" has not contacted")
-	})
+// SilentNodes returns the nodes that the status lists as not responding.
+func (o *Status) SilentNodes() (nodes []string) {
+	for _, a := range o.Alarms {
+		if a.Kind == alarmKinds[alarmNodeDown].label && a.Node != "" {
+			nodes = append(nodes, a.Node)
+		}
+	}
+	return nodes
 }
 
 // raftStatus counts the voters: in total, currently responding, and needed to elect a leader.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"github.com/muster-metrics/muster/api/cause"
 	"github.com/muster-metrics/muster/ship/catalogue"
 )
 
@@ -33,7 +34,7 @@ func (c *Client) findIgnored(ctx context.Context, p *Plan, needs []need) {
 	for i, n := range needs {
 		names, err := c.catalogue.OtherLabels(ctx, n.Block, p.Tenant.labelNames())
 		if err != nil {
-			p.warn("labels", "samples may count twice: ignored_external_labels was not applied to block %s, because its meta.json cannot be read; see `muster cluster status`", n.ID)
+			p.warn(cause.LabelsNotIgnored, "samples may count twice: ignored_external_labels was not applied to block %s, because its meta.json cannot be read; see `muster cluster status`", n.ID)
 		}
 		needs[i].ignored = p.ignoredIn(func(name string) bool { return slices.Contains(names, name) })
 	}

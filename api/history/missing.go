@@ -5,6 +5,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
+	"github.com/muster-metrics/muster/api/cause"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship/catalogue"
 )
@@ -13,15 +14,15 @@ import (
 // the tenant's bucket retention, and add adds a block to a plan.
 func (p *Plan) warnMissing(cluster *clusterpb.Cluster, retention int64, add func(*Plan, *catalogue.Block)) {
 	check := func(b *catalogue.Block, problem string) {
-		if !b.Period().Touches(p.period) || !b.IsWithin(retention, p.now) || p.Warnings["missing"] != "" {
+		if !b.Period().Touches(p.period) || !b.IsWithin(retention, p.now) || p.Warnings[cause.MissingBlock] != "" {
 			return
 		}
 		probe := *p
 		probe.needs = nil
-		probe.Warnings = map[string]string{}
+		probe.Warnings = map[cause.Code]string{}
 		add(&probe, b)
 		if len(probe.needs) > 0 {
-			p.warn("missing", "samples may be missing: %s %s; see `muster cluster status`", probe.needs[0], problem)
+			p.warn(cause.MissingBlock, "samples may be missing: %s %s; see `muster cluster status`", probe.needs[0], problem)
 		}
 	}
 	losses := p.catalogue.LossesOf(p.Tenant.ID)
@@ -44,10 +45,10 @@ func (p *Plan) warnUnknown() {
 		_, unreadable := slices.BinarySearchFunc(p.catalogue.Unreadable, id, ulid.ULID.Compare)
 		switch {
 		case !unreadable:
-			p.warn("damaged", "samples may be missing: the meta.json of block %s in the bucket is corrupt; see `muster cluster status`", id)
+			p.warn(cause.DamagedBlock, "samples may be missing: the meta.json of block %s in the bucket is corrupt; see `muster cluster status`", id)
 			return
 		case p.period.Begin < int64(id.Time())+recentMs: // a block has no samples from long after its creation
-			p.warn("damaged", "samples may be missing: the meta.json of block %s in the bucket cannot be read; see `muster cluster status`", id)
+			p.warn(cause.DamagedBlock, "samples may be missing: the meta.json of block %s in the bucket cannot be read; see `muster cluster status`", id)
 			return
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/muster-metrics/muster/api/cause"
 	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -30,9 +31,10 @@ type Plan struct {
 	// OnMembers lists times before Border for which the result is only complete if the members still have
 	// the blocks that they uploaded in the last hour.
 	OnMembers []ring.Period
-	// Warnings describe samples that may be missing. Infos do not make a result incomplete. The keys
-	// identify the kinds of message.
-	Warnings, Infos map[string]string
+	// Warnings describe samples that may be missing.
+	Warnings map[cause.Code]string
+	// Infos do not make a result incomplete. The keys identify the kinds of message.
+	Infos map[string]string
 
 	period    ring.Period
 	now       int64
@@ -64,7 +66,7 @@ type need struct {
 // IsEmpty reports whether the read needs no block.
 func (p *Plan) IsEmpty() bool { return len(p.needs) == 0 && p.unchecked == nil }
 
-func (p *Plan) warn(kind, format string, args ...any) {
+func (p *Plan) warn(kind cause.Code, format string, args ...any) {
 	if p.Warnings[kind] == "" {
 		p.Warnings[kind] = fmt.Sprintf(format, args...)
 	}
@@ -76,7 +78,7 @@ func (c *Client) Plan(st *state.State, t *clusterpb.Tenant, period ring.Period, 
 	p := &Plan{
 		Tenant:  Tenant{ID: t.GetId(), Label: st.Settings().GetTenantLabel(), ReplicaLabel: st.Settings().GetReplicaLabel(), Cluster: st.Cluster().GetId(), incarnation: t.GetIncarnation()},
 		removed: removedUntil(st, t, period, now), Until: period.Begin,
-		Warnings: map[string]string{}, Infos: map[string]string{}, period: period, now: now, created: t.GetCreatedMs(),
+		Warnings: map[cause.Code]string{}, Infos: map[string]string{}, period: period, now: now, created: t.GetCreatedMs(),
 		ignorable: st.Settings().GetIgnoredExternalLabels().GetNames(),
 	}
 	p.again = func() *Plan { return c.Plan(st, t, period, now, oldest) }
@@ -108,13 +110,13 @@ func (c *Client) Plan(st *state.State, t *clusterpb.Tenant, period ring.Period, 
 		period.Begin < recent && (!errors.Is(doubt, catalogue.ErrStale) || slices.ContainsFunc(blocks, p.isRecentlyForeign)),
 		p.catalogue == nil && period.Begin < p.created && c.mayHave(period):
 		if c.direct != nil {
-			p.warn("catalogue", "samples may be missing: the bucket may have unknown blocks: %v; see `muster cluster status`", doubt)
+			p.warn(cause.UnknownBlocks, "samples may be missing: the bucket may have unknown blocks: %v; see `muster cluster status`", doubt)
 			break
 		}
 		// A stale catalogue still shows whether there are blocks from before the tenant's creation.
 		p.essential = p.essential || period.Begin < p.Border || old && !errors.Is(doubt, catalogue.ErrStale)
 		p.needs, p.unchecked, p.Until = nil, doubt, min(period.End, now)
-		p.warn("catalogue", "samples may be missing: the Store Gateways' blocks were not checked: %v; see `muster cluster status`", doubt)
+		p.warn(cause.UnknownBlocks, "samples may be missing: the Store Gateways' blocks were not checked: %v; see `muster cluster status`", doubt)
 	}
 	return p
 }
@@ -140,7 +142,7 @@ func (p *Plan) skipOtherCluster(b *catalogue.Block) bool {
 	}
 	const text = "blocks that the cluster %s uploaded for a tenant named %s were not read; see --store-gateway.all-clusters"
 	if max(b.MinTime, p.period.Begin) < p.created {
-		p.warn("cluster", "samples may be missing: "+text, b.Replica, p.Tenant.ID)
+		p.warn(cause.OtherCluster, "samples may be missing: "+text, b.Replica, p.Tenant.ID)
 	} else if p.Infos["cluster"] == "" {
 		p.Infos["cluster"] = fmt.Sprintf(text, b.Replica, p.Tenant.ID)
 	}
@@ -172,7 +174,7 @@ func (p *Plan) add(b *catalogue.Block, lost []ring.Period, oldest func() int64) 
 	switch {
 	case n.period.Begin > n.period.End:
 	case b.Resolution > 0:
-		p.warn("downsampled", "samples are missing: the bucket has only downsampled blocks of tenant %s for %s and possibly other times, which only a Thanos Querier reads; see the Compactor's --retention.resolution-raw", p.Tenant.ID, state.TimeText(n.period.Begin))
+		p.warn(cause.OnlyDownsampled, "samples are missing: the bucket has only downsampled blocks of tenant %s for %s and possibly other times, which only a Thanos Querier reads; see the Compactor's --retention.resolution-raw", p.Tenant.ID, state.TimeText(n.period.Begin))
 	default:
 		p.needs, p.Until, p.essential = append(p.needs, n), max(p.Until, n.period.End), p.essential || !n.salvage
 	}
@@ -192,7 +194,7 @@ func (p *Plan) hidesAll(b *catalogue.Block) bool {
 // warnHidden warns about a block's hidden samples, unless they are known to belong to the deleted tenant.
 func (p *Plan) warnHidden(b *catalogue.Block) {
 	if b.Owner == 0 {
-		p.warn("hidden", "samples may be missing: block %s and possibly others were not read before %s, because a deleted tenant was also named %s; if they belong to this tenant, pass copies to `muster bucket import`, and delete these blocks only after that has succeeded", b.ID, state.TimeText(p.Tenant.NotBefore), p.Tenant.ID)
+		p.warn(cause.FormerTenant, "samples may be missing: block %s and possibly others were not read before %s, because a deleted tenant was also named %s; if they belong to this tenant, pass copies to `muster bucket import`, and delete these blocks only after that has succeeded", b.ID, state.TimeText(p.Tenant.NotBefore), p.Tenant.ID)
 	}
 }
 
@@ -216,7 +218,7 @@ func (p *Plan) noteUnserved(unserved []need, failed error) error {
 		case failed != nil:
 			return failed
 		case p.isYoung(n):
-			p.warn("young", "samples may be missing: no Store Gateway serves %s yet, which was uploaded at %s", n, state.TimeText(n.UploadedMs))
+			p.warn(cause.UploadsNotLoaded, "samples may be missing: no Store Gateway serves %s yet, which was uploaded at %s", n, state.TimeText(n.UploadedMs))
 		default:
 			old = append(old, n)
 		}

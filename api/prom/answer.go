@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/prometheus/promql"
 
+	"github.com/muster-metrics/muster/api/cause"
 	"github.com/muster-metrics/muster/tsdb/budget"
 )
 
@@ -17,7 +18,7 @@ import (
 type response struct {
 	data            any
 	warnings, infos []string
-	bucketUnread    bool   // see BucketUnreadHeader
+	bucketUnread    bool   // see cause.BucketUnread
 	release         func() // frees the memory behind the data field; may be nil
 	account         *budget.Account
 	work            rangeWork
@@ -86,6 +87,7 @@ func (a *API) writeError(w http.ResponseWriter, endpoint string, err error) {
 
 func sendError(w http.ResponseWriter, f apiError) {
 	w.Header().Set("Content-Type", "application/json")
+	cause.Of(f).Write(w.Header())
 	w.WriteHeader(f.status)
 	_ = json.NewEncoder(w).Encode(map[string]string{"status": "error", "errorType": f.kind, "error": f.Error()}) // ignore write errors: the client may have disconnected
 }

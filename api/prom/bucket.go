@@ -5,11 +5,13 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"github.com/muster-metrics/muster/api/cause"
 	"github.com/muster-metrics/muster/api/history"
 	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/read"
@@ -30,15 +32,16 @@ import (
 
 // bucketReads holds the state that one query's reads from the bucket share.
 type bucketReads struct {
-	mu               sync.Mutex
-	failures         history.Failures // the query's later reads do not wait for these gateways again
-	logged           bool
-	warned, informed map[string]string // messages, by kind
-	until            int64             // latest time that was read from the bucket, if used is true
-	used             bool
-	written          map[[2]string]func() []string // sorted values by tenant and label; see valuesOnMembers
-	unread           atomic.Bool                   // see BucketUnreadHeader
-	lookups          atomic.Int64                  // number of single series that wroteAs has looked up
+	mu       sync.Mutex
+	failures history.Failures // the query's later reads do not wait for these gateways again
+	logged   bool
+	warned   map[cause.Code]string
+	informed map[string]string // messages, by kind
+	until    int64             // latest time that was read from the bucket, if used is true
+	used     bool
+	written  map[[2]string]func() []string // sorted values by tenant and label; see valuesOnMembers
+	unread   atomic.Bool                   // see cause.BucketUnread
+	lookups  atomic.Int64                  // number of single series that wroteAs has looked up
 }
 
 // bucketRead is the outcome of the part of a tenantRead that concerns the bucket.
@@ -69,11 +72,12 @@ func (b *bucketReads) noteRead(until int64) {
 }
 
 // note adds warnings and info messages to the response, which has one of each kind.
-func (b *bucketReads) note(warnings, infos map[string]string) {
+func (b *bucketReads) note(warnings map[cause.Code]string, infos map[string]string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.warned == nil {
-		b.warned, b.informed = map[string]string{}, map[string]string{}
+		b.warned = map[cause.Code]string{}
+		b.informed = map[string]string{}
 	}
 	maps.Copy(b.warned, warnings)
 	maps.Copy(b.informed, infos)
@@ -119,7 +123,7 @@ func (q *query) warnWithoutBucket(t *clusterpb.Tenant, period ring.Period) {
 	}
 	if history.MayNeedBucket(q.state, t, period, cfg.Now().UnixMilli()) && cfg.ClusterHasBucket() {
 		text := "samples may be missing: " + cfg.Self + " cannot read the cluster's bucket; start it with --objstore.config-file"
-		q.bucket.note(map[string]string{"catalogue": text}, nil)
+		q.bucket.note(map[cause.Code]string{cause.UnknownBlocks: text}, nil)
 	}
 }
 
@@ -313,10 +317,14 @@ func (i *tenantRead) checkOnMembers(v *completeness, view coverage.View, t *clus
 }
 
 // warnings returns the warnings about the bucket, in a fixed order.
-func (b *bucketReads) warnings() []string {
+func (b *bucketReads) warnings() (all warningList) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return slices.Sorted(maps.Values(b.warned))
+	for code, text := range b.warned {
+		all.add(code, text)
+	}
+	slices.SortFunc(all, func(a, b warning) int { return strings.Compare(a.text, b.text) })
+	return all
 }
 
 // infos returns the info messages that state which times were read from the bucket.

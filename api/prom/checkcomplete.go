@@ -2,7 +2,6 @@ package prom
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -35,7 +34,7 @@ func (a *API) CheckComplete(ctx context.Context, since time.Time) error {
 	}
 	out.close()
 	if len(v.missing) > 0 {
-		return errors.New(incompleteText(v.state, v.silent, v.missing))
+		return v.incompleteError()
 	}
 	return nil
 }

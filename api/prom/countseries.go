@@ -3,7 +3,6 @@ package prom
 import (
 	"cmp"
 	"context"
-	"errors"
 	"net/http"
 	"net/url"
 	"slices"
@@ -48,13 +47,13 @@ func (a *API) CountSeries(ctx context.Context, tenant string, selectors [][]*lab
 	for name, n := range c.groups {
 		counts[name] = *n
 	}
-	warnings := v.warnings()
+	warnings := v.warnings().texts()
 	hasBucket := a.cfg.History != nil || v.state.Cluster().GetUploads() != nil
 	if hasBucket && !c.query.readsBucket() {
 		warnings = append(warnings, "the bucket was not searched, and may have further matching series: searching it needs "+history.EnableAdvice)
 	}
 	if len(v.missing) > 0 {
-		return counts, warnings, errors.New(incompleteText(v.state, v.silent, v.missing))
+		return counts, warnings, v.incompleteError()
 	}
 	return counts, warnings, nil
 }

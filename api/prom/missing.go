@@ -1,11 +1,13 @@
 package prom
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/muster-metrics/muster/api/cause"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/ring"
 )
@@ -21,6 +23,18 @@ type missingPart struct {
 // maxParts limits the number of items listed in an error message. An operator needs the names of
 // the nodes, not every epoch.
 const maxParts = 8
+
+// incompleteError returns the error for an incomplete result, with its causes.
+func (v completeness) incompleteError() error {
+	causes := cause.Set{cause.Incomplete}
+	if len(v.silent) > 0 {
+		causes = append(causes, cause.NodesSilent)
+	}
+	if v.noCluster {
+		causes = append(causes, cause.NoCluster)
+	}
+	return cause.Wrap(errors.New(incompleteText(v.state, v.silent, v.missing)), causes...)
+}
 
 // incompleteText returns the error message for an incomplete result: first the nodes that did not
 // respond, then the ring, slots, stores and period for which too few stores responded.
@@ -52,7 +66,7 @@ func incompleteText(st *state.State, silent []string, all []missingPart) string 
 }
 
 // unresponsiveText returns a phrase that lists unresponsive nodes, such as "n1 and n2 do not
-// answer". The command line matches on "not answer".
+// answer". The command line of releases up to 0.7.0 matches on "not answer".
 func unresponsiveText(nodes []string) string {
 	last := len(nodes) - 1
 	if last == 0 {

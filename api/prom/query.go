@@ -187,6 +187,7 @@ type completeness struct {
 	lost         bool     // whether some samples would be unreadable even if every member responded
 	unavailable  bool     // whether some samples are unreadable only until members respond
 	silent       []string // nodes that did not respond
+	noCluster    bool     // whether this node belongs to no cluster
 	memberBusy   bool     // whether other reads kept a member from responding, so that a later retry may help
 	// memberSkipped is true if the query did not wait for a slow member.
 	memberSkipped bool
@@ -198,7 +199,7 @@ type completeness struct {
 	lostTenant    bool        // whether the tenant does not exist, and a cluster recovery may have lost it
 	failedBucket  *bucketRead // the failed read from the bucket that ends last, or nil
 	uploadsUnread bool        // whether neither the members nor the gateways are known to have some recent uploads
-	bucketNotes   []string    // warnings about samples that may be missing from the bucket's part of the result
+	bucketNotes   warningList // warnings about samples that may be missing from the bucket's part of the result
 	state         *state.State
 	stateChanged  bool // whether the control state changed after the query sent its requests to the members
 }
@@ -241,6 +242,7 @@ func (q *query) checkComplete(ctx context.Context, read readPointResult) complet
 		v.missing = append(v.missing, missingPart{note: "too few copies are left: see `muster cluster status` and `muster cluster accept-loss`"})
 	}
 	if read.err != nil {
+		v.noCluster = errors.Is(read.err, state.ErrNoCluster)
 		v.missing = append(v.missing, missingPart{note: fmt.Sprintf(
 			"no leader has confirmed revision %d, so this node's slot assignments may be out of date: %v", v.state.Revision(), read.err)})
 	}

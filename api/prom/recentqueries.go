@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/muster-metrics/muster/api/cause"
 )
 
 const (
@@ -39,6 +41,7 @@ type FinishedQuery struct {
 	CachedSteps  int       `json:"cached_steps,omitzero"`
 	Pieces       int       `json:"pieces,omitzero"` // 0 if the query fitted into memory
 	Error        string    `json:"error,omitempty"`
+	Causes       cause.Set `json:"causes,omitempty"` // of Error
 }
 
 // RecentQueries holds the last hour's expensive and failed queries. A query can be in several lists.
@@ -132,6 +135,7 @@ func (a *API) finish(e endpoint, q *runningQuery, failure error) {
 	}
 	if failure != nil {
 		one.Error = strings.Clone(truncateText(apiErrorOf(failure).Error(), maxErrorText))
+		one.Causes = cause.Of(failure)
 	}
 	for r := range rankings {
 		if qualifies[r] {

@@ -2,7 +2,6 @@ package prom
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -27,7 +26,7 @@ func (a *API) RecentLabelValues(ctx context.Context, tenant, label string, since
 	defer out.close()
 	values, _ := out.data.([]string)
 	if len(v.missing) > 0 {
-		return values, errors.New(incompleteText(v.state, v.silent, v.missing))
+		return values, v.incompleteError()
 	}
 	return values, nil
 }

@@ -45,7 +45,7 @@ func (r RuleReads) Instant(ctx context.Context, tenant, text string, at time.Tim
 		vector, err := copyVector(out.data.(result))
 		out.close()
 		if len(v.missing) == 0 {
-			return vector, strings.Join(v.warnings(), "; "), err
+			return vector, strings.Join(v.warnings().texts(), "; "), err
 		}
 		if v.outdated || v.memberBusy {
 			return nil, "", unavailable(v)
@@ -54,7 +54,7 @@ func (r RuleReads) Instant(ctx context.Context, tenant, text string, at time.Tim
 			return nil, "", err
 		}
 		if retried || v.lost || v.failedBucket != nil {
-			return nil, "", errors.New(incompleteText(v.state, v.silent, v.missing))
+			return nil, "", v.incompleteError()
 		}
 	}
 }
@@ -100,7 +100,7 @@ func (r RuleReads) run(ctx context.Context, s scope, h handler, form url.Values)
 }
 
 func unavailable(v completeness) error {
-	return fmt.Errorf("%w: %s", ruler.ErrUnavailable, incompleteText(v.state, v.silent, v.missing))
+	return fmt.Errorf("%w: %w", ruler.ErrUnavailable, v.incompleteError())
 }
 
 // copyVector returns a result in memory that the query does not own.

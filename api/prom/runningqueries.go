@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/muster-metrics/muster/api/cause"
 	"github.com/muster-metrics/muster/tsdb/budget"
 )
 
@@ -186,7 +187,11 @@ func (a *API) Cancel(id string, by Caller) bool {
 	if q == nil || !by.sees(q) {
 		return false
 	}
-	q.cancel(apiError{statusClosed, "canceled", errors.New("the query was cancelled by " + by.Name)})
+	code := cause.CancelledByTenant
+	if by.Operator {
+		code = cause.CancelledByOperator
+	}
+	q.cancel(apiError{statusClosed, "canceled", cause.Wrap(errors.New("the query was cancelled by "+by.Name), code)})
 	a.log.Info("query cancelled", "id", id, "by", by.Name, "tenant", q.info.Tenant, "query", q.info.Query)
 	return true
 }

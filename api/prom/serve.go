@@ -15,6 +15,7 @@ import (
 
 	"github.com/prometheus/prometheus/promql"
 
+	"github.com/muster-metrics/muster/api/cause"
 	"github.com/muster-metrics/muster/api/tenancy"
 )
 
@@ -124,23 +125,26 @@ func (a *API) runAndSend(ctx context.Context, w http.ResponseWriter, r *http.Req
 	}
 	out.warnings = append(out.warnings, mimirLabelWarnings(r, a.cfg.State())...)
 	warnings := v.warnings()
-	out.warnings = append(out.warnings, warnings...)
+	out.warnings = append(out.warnings, warnings.texts()...)
+	causes := warnings.causes()
 	if out.bucketUnread {
-		w.Header().Set(BucketUnreadHeader, "true")
+		causes = append(causes, cause.BucketUnread)
 	}
 	if len(v.missing) == 0 {
+		causes.Write(w.Header())
 		if len(warnings) == 0 && !e.local {
 			w.Header().Set("Muster-Complete", "true")
 		}
 		return a.writeResponse(ctx, w, out)
 	}
 	a.metrics.incomplete.Inc()
-	text := incompleteText(v.state, v.silent, v.missing)
+	incomplete := v.incompleteError()
 	if !partial {
-		return apiError{http.StatusServiceUnavailable, "unavailable", errors.New(text)}
+		return apiError{http.StatusServiceUnavailable, "unavailable", incomplete}
 	}
-	listed.incomplete = errors.New(text)
-	out.warnings = append(out.warnings, text)
+	listed.incomplete = incomplete
+	out.warnings = append(out.warnings, incomplete.Error())
+	append(causes, cause.Of(incomplete)...).Write(w.Header())
 	return a.writeResponse(ctx, w, out)
 }
 

@@ -9,13 +9,8 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// Headers with which a client copies a tenant's samples.
-const (
-	// CopyHeader marks a request that does not count as a use of the metrics that it reads.
-	CopyHeader = "Muster-Copy"
-	// BucketUnreadHeader marks a response that may lack samples, because the cluster does not read its bucket.
-	BucketUnreadHeader = "Muster-Bucket-Unread"
-)
+// CopyHeader marks a request that copies a tenant's samples, and does not count as a use of the metrics that it reads.
+const CopyHeader = "Muster-Copy"
 
 // noteSelector records that a client has asked for a selector. Rules are not recorded, because their files show their reads.
 func (q *query) noteSelector(ms []*labels.Matcher) {

@@ -8,10 +8,35 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-metrics/muster/api/cause"
 	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/ring"
 )
+
+// warning is a message about samples that a result may lack, or whose values are uncertain.
+type warning struct {
+	cause cause.Code
+	text  string
+}
+
+type warningList []warning
+
+func (l *warningList) add(c cause.Code, text string) { *l = append(*l, warning{c, text}) }
+
+func (l warningList) texts() (texts []string) {
+	for _, w := range l {
+		texts = append(texts, w.text)
+	}
+	return texts
+}
+
+func (l warningList) causes() (causes cause.Set) {
+	for _, w := range l {
+		causes = append(causes, w.cause)
+	}
+	return causes
+}
 
 // powerCut is a time range in which a store lost samples in a power failure that also hit the other
 // replicas, so that no node has more samples than the query result contains.
@@ -53,27 +78,27 @@ const (
 	discarded                  // the cluster had no bucket
 )
 
-var dropTexts = [...]string{
-	notRead:   "a node has dropped their blocks for disk space, and they were not read from the bucket; see --store-gateway.address or the setting history",
-	notLoaded: "a node has dropped their blocks for disk space within the last hour, and the catalogue or the Store Gateway may not have loaded them yet",
-	discarded: "a node without a bucket has deleted their blocks to stay below --tsdb.retention.size",
+var dropWarnings = [...]warning{
+	notRead:   {cause.DroppedBlocks, "a node has dropped their blocks for disk space, and they were not read from the bucket; see --store-gateway.address or the setting history"},
+	notLoaded: {cause.UploadsNotLoaded, "a node has dropped their blocks for disk space within the last hour, and the catalogue or the Store Gateway may not have loaded them yet"},
+	discarded: {cause.DiscardedBlocks, "a node without a bucket has deleted their blocks to stay below --tsdb.retention.size"},
 }
 
 // droppedSamples holds, for each cause, the affected tenants and the end of the dropped times.
-type droppedSamples [len(dropTexts)]struct {
+type droppedSamples [len(dropWarnings)]struct {
 	tenants map[string]bool
 	before  int64
 }
 
-func (d *droppedSamples) add(cause dropCause, tenant string, before int64) {
-	if d[cause].tenants == nil {
-		d[cause].tenants = map[string]bool{}
+func (d *droppedSamples) add(why dropCause, tenant string, before int64) {
+	if d[why].tenants == nil {
+		d[why].tenants = map[string]bool{}
 	}
-	d[cause].tenants[tenant], d[cause].before = true, max(d[cause].before, before)
+	d[why].tenants[tenant], d[why].before = true, max(d[why].before, before)
 }
 
-func (d *droppedSamples) warnings() (texts []string) {
-	for cause, one := range d {
+func (d *droppedSamples) warnings() (all warningList) {
+	for why, one := range d {
 		if len(one.tenants) == 0 {
 			continue
 		}
@@ -81,20 +106,20 @@ func (d *droppedSamples) warnings() (texts []string) {
 		if len(one.tenants) > 1 {
 			noun = "tenants"
 		}
-		texts = append(texts, fmt.Sprintf("samples of %s %s before %s may be missing: %s",
-			noun, state.ShortList(slices.Sorted(maps.Keys(one.tenants))), timeText(one.before), dropTexts[cause]))
+		all.add(dropWarnings[why].cause, fmt.Sprintf("samples of %s %s before %s may be missing: %s",
+			noun, state.ShortList(slices.Sorted(maps.Keys(one.tenants))), timeText(one.before), dropWarnings[why].text))
 	}
-	return texts
+	return all
 }
 
 // warnings returns the warnings about samples that no node has or whose value is uncertain. A
 // response with such a warning is not marked as complete.
-func (v completeness) warnings() (texts []string) {
+func (v completeness) warnings() (all warningList) {
 	if len(v.powerCuts) > 0 {
-		texts = append(texts, powerCutText(v.state, v.powerCuts))
+		all.add(cause.PowerFailure, powerCutText(v.state, v.powerCuts))
 	}
 	if l := v.accepted; len(l.stores) > 0 {
-		texts = append(texts, fmt.Sprintf("samples from %s to %s may be missing: an operator has accepted their loss at %s",
+		all.add(cause.AcceptedLoss, fmt.Sprintf("samples from %s to %s may be missing: an operator has accepted their loss at %s",
 			timeText(l.period.Begin), timeText(l.period.End), storeNames(v.state, l.stores)))
 	}
 	if len(v.bucketLosses) > 0 {
@@ -102,18 +127,18 @@ func (v completeness) warnings() (texts []string) {
 		for _, l := range v.bucketLosses {
 			periods = append(periods, fmt.Sprintf("from %s to %s", timeText(l.GetBeginMs()), timeText(l.GetEndMs())))
 		}
-		texts = append(texts, "samples may be missing from the bucket, because nodes lost data or power before the upload: "+state.ShortList(periods))
+		all.add(cause.LostBeforeUpload, "samples may be missing from the bucket, because nodes lost data or power before the upload: "+state.ShortList(periods))
 	}
 	if v.undecided {
-		texts = append(texts, undecidedText(v.tiedSeries...))
+		all.add(cause.ConflictingValues, undecidedText(v.tiedSeries...))
 	}
 	if v.uploadsUnread {
-		texts = append(texts, "samples may be missing: a node has left or lost samples, and the catalogue or the Store Gateway may not have loaded its last blocks yet")
+		all.add(cause.UploadsNotLoaded, "samples may be missing: a node has left or lost samples, and the catalogue or the Store Gateway may not have loaded its last blocks yet")
 	}
 	if v.lostTenant {
-		texts = append(texts, "the tenant does not exist, but may have been lost when the cluster was recovered: too few of its former nodes have rejoined")
+		all.add(cause.LostTenant, "the tenant does not exist, but may have been lost when the cluster was recovered: too few of its former nodes have rejoined")
 	}
-	return slices.Concat(texts, v.dropped.warnings(), v.bucketNotes)
+	return slices.Concat(all, v.dropped.warnings(), v.bucketNotes)
 }
 
 // powerCutText returns the warning about samples lost in power failures. Machines that lost power

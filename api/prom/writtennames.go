@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"github.com/muster-metrics/muster/api/cause"
 	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -47,7 +48,7 @@ func (q *query) wroteAs(ctx context.Context, t *clusterpb.Tenant, original, name
 			return found
 		}
 	}
-	q.bucket.note(map[string]string{"renamed": fmt.Sprintf("samples may be missing or count twice: tenant %s writes both %s=%q and %s=%q, and the bucket returns both as %[4]s", t.GetId(), original, value, name, value)}, nil)
+	q.bucket.note(map[cause.Code]string{cause.AmbiguousLabel: fmt.Sprintf("samples may be missing or count twice: tenant %s writes both %s=%q and %s=%q, and the bucket returns both as %[4]s", t.GetId(), original, value, name, value)}, nil)
 	return true
 }
 

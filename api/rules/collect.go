@@ -8,6 +8,7 @@ import (
 	promrules "github.com/prometheus/prometheus/rules"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/muster-metrics/muster/api/cause"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/tsdb/budget"
@@ -145,6 +146,7 @@ func rulesWithAlerts(groups []*Group) (all []*Rule) {
 
 func (g *Group) setUnknown(why string) {
 	g.state.Delay = why
+	g.state.DelayCauses = cause.Set{cause.OwnerUnknown}
 	for _, r := range g.Rules {
 		r.setUnknown(why)
 	}
@@ -153,6 +155,7 @@ func (g *Group) setUnknown(why string) {
 func (r *Rule) setUnknown(why string) {
 	r.Health = promrules.HealthUnknown
 	r.LastError = why
+	r.LastErrorCauses = cause.Set{cause.OwnerUnknown}
 }
 
 func (g *Group) setState(s groupState) {
@@ -161,6 +164,9 @@ func (g *Group) setState(s groupState) {
 		return
 	}
 	g.state = s
+	if len(s.DelayCauses) == 0 {
+		g.state.DelayCauses = delayCausesOfOlderNode(s.Delay)
+	}
 	g.EvaluationTime = s.EvaluationTime.Seconds()
 	g.LastEvaluation = s.LastEvaluation
 	for _, r := range g.Rules {

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/model/rulefmt"
 	promrules "github.com/prometheus/prometheus/rules"
 
+	"github.com/muster-metrics/muster/api/cause"
 	"github.com/muster-metrics/muster/cluster/ruler"
 	"github.com/muster-metrics/muster/tsdb/budget"
 )
@@ -67,11 +68,12 @@ type Rule struct {
 
 // Evaluation describes a rule's last evaluation.
 type Evaluation struct {
-	Query          string               `json:"query"`
-	Health         promrules.RuleHealth `json:"health"`
-	LastError      string               `json:"lastError,omitempty"`
-	EvaluationTime float64              `json:"evaluationTime"`
-	LastEvaluation time.Time            `json:"lastEvaluation"`
+	Query           string               `json:"query"`
+	Health          promrules.RuleHealth `json:"health"`
+	LastError       string               `json:"lastError,omitempty"`
+	LastErrorCauses cause.Set            `json:"lastErrorCauses,omitempty"`
+	EvaluationTime  float64              `json:"evaluationTime"`
+	LastEvaluation  time.Time            `json:"lastEvaluation"`
 }
 
 // Alerting holds the fields that only alerting rules have.

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	promrules "github.com/prometheus/prometheus/rules"
 
+	"github.com/muster-metrics/muster/api/cause"
 	"github.com/muster-metrics/muster/cluster/ruler"
 	"github.com/muster-metrics/muster/tsdb/exported"
 )
@@ -39,6 +40,7 @@ type groupState struct {
 	Lag            time.Duration `json:"lag"`
 	Late           bool          `json:"late,omitempty"`
 	Delay          string        `json:"delay,omitempty"`
+	DelayCauses    cause.Set     `json:"delay_causes,omitempty"`
 	Error          string        `json:"error,omitempty"`
 	Warning        string        `json:"warning,omitempty"`
 	Firing         int           `json:"firing,omitempty"`
@@ -80,7 +82,7 @@ func (a *API) localState(key ruler.Key, withRules bool) groupState {
 	s, running := a.ruler.Status(key)
 	out := groupState{
 		Running: running, LastEvaluation: s.LastEvaluation.UTC(), EvaluationTime: s.EvaluationTime, Lag: s.Lag, Late: s.Late,
-		Delay: clip(s.Delay), Error: clip(s.Error), Warning: clip(s.Warning),
+		Delay: clip(s.Delay), DelayCauses: delayCauses(s), Error: clip(s.Error), Warning: clip(s.Warning),
 	}
 	for _, r := range s.Rules {
 		if withRules {
@@ -102,6 +104,20 @@ func (s *groupState) count(alert *promrules.Alert) {
 	}
 }
 
+// delayCauses returns the causes of a group's delay, or nil if it has none.
+func delayCauses(s ruler.GroupStatus) (causes cause.Set) {
+	if s.AlertsHeld {
+		causes = append(causes, cause.AlertsHeld)
+	}
+	if s.RecordingWaits {
+		causes = append(causes, cause.RecordingWaits)
+	}
+	if len(causes) == 0 && s.Delay != "" {
+		return cause.Set{cause.Other}
+	}
+	return causes
+}
+
 func stateOfRule(r promrules.Rule) ruleState {
 	s := ruleState{ID: ruleID(r.Name(), r.Labels()), Evaluation: Evaluation{
 		Query: r.Query().String(), Health: r.Health(),
@@ -109,6 +125,7 @@ func stateOfRule(r promrules.Rule) ruleState {
 	}}
 	if err := r.LastError(); err != nil {
 		s.LastError = clip(err.Error())
+		s.LastErrorCauses = cause.Of(err)
 	}
 	if alerting, ok := r.(*promrules.AlertingRule); ok {
 		s.State = alerting.State().String()

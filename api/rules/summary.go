@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/muster-metrics/muster/api/cause"
 	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -29,7 +30,8 @@ type GroupSummary struct {
 	Firing  int `json:"firing"`
 	Pending int `json:"pending"`
 	// Delay explains why evaluations wait, or why the group's state is unknown.
-	Delay string `json:"delay,omitempty"`
+	Delay       string    `json:"delay,omitempty"`
+	DelayCauses cause.Set `json:"delay_causes,omitempty"`
 	// Error and Warning come from the first rule that has one.
 	Error   string `json:"error,omitempty"`
 	Warning string `json:"warning,omitempty"`
@@ -49,7 +51,7 @@ func (a *API) Summaries(ctx context.Context, tenant string) []GroupSummary {
 		out[i] = GroupSummary{
 			Tenant: d.Tenant, Namespace: d.Namespace, Group: d.Group, Owner: d.Owner, Rules: len(d.Spec.Rules), IntervalSeconds: d.Interval().Seconds(),
 			LagSeconds: s.Lag.Seconds(), Late: s.Late, LastEvaluation: s.LastEvaluation, Firing: s.Firing, Pending: s.Pending,
-			Delay: s.Delay, Error: s.Error, Warning: s.Warning, Names: g.ruleNames(),
+			Delay: s.Delay, DelayCauses: s.DelayCauses, Error: s.Error, Warning: s.Warning, Names: g.ruleNames(),
 		}
 	}
 	return out

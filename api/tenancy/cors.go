@@ -76,7 +76,7 @@ func (t *Authenticator) CORS(allowed Origins, next http.Handler) http.Handler {
 			h.Set("Access-Control-Allow-Origin", origin)
 			h.Set("Access-Control-Allow-Methods", "GET, POST, OPTIONS")
 			h.Set("Access-Control-Allow-Headers", requestHeaders)
-			h.Set("Access-Control-Expose-Headers", "Date, Retry-After, Muster-Complete, Muster-Warning, Muster-Info")
+			h.Set("Access-Control-Expose-Headers", "Date, Retry-After, Muster-Complete, Muster-Warning, Muster-Info, Muster-Causes")
 		}
 		if r.Method == http.MethodOptions {
 			w.WriteHeader(http.StatusNoContent)

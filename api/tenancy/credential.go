@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-metrics/muster/api/cause"
 	"github.com/muster-metrics/muster/cluster/pki"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -39,7 +40,7 @@ func (t *Authenticator) byToken(st *state.State, r *http.Request, now time.Time,
 	case !ok && hasTenantToken(r):
 		return identity{}, refuse(http.StatusUnauthorized, "the tenant token must be in one Authorization header: %s", howToAuthenticate).asFinal()
 	case !ok:
-		return identity{}, refuse(http.StatusUnauthorized, "no tenant token: %s", howToAuthenticate).finalUnless(t.namesTenant(r))
+		return identity{}, refuse(http.StatusUnauthorized, "no tenant token: %s", howToAuthenticate).because(cause.NoToken).finalUnless(t.namesTenant(r))
 	}
 	hash := pki.Hash(text)
 	tenant := st.TenantByToken(hash)
@@ -153,7 +154,7 @@ func (t *Authenticator) namesTenant(r *http.Request) bool {
 func (t *Authenticator) checkHeaders(r *http.Request, tenant string) *refusal {
 	if v := t.tenantHeader(r); v != "" && v != tenant {
 		return refuse(http.StatusForbidden, "the tenant header names %s, but the credential belongs to tenant %s%s%s",
-			state.Quote(v), state.Quote(tenant), frontendHint(v), federationHint(v))
+			state.Quote(v), state.Quote(tenant), frontendHint(v), federationHint(v)).notCovered(state.Quote(v), state.Quote(tenant))
 	}
 	return nil
 }
@@ -220,7 +221,7 @@ func certificateOf(r *http.Request) *x509.Certificate {
 func (t *Authenticator) byCertificate(r *http.Request, field string) (string, *refusal) {
 	cert := certificateOf(r)
 	if cert == nil {
-		return "", refuse(http.StatusUnauthorized, "no verified client certificate").finalUnless(t.namesTenant(r))
+		return "", refuse(http.StatusUnauthorized, "no verified client certificate").because(cause.NoCertificate).finalUnless(t.namesTenant(r))
 	}
 	value, ok := subjectOf(cert).field(field)
 	if !ok {

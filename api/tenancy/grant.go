@@ -93,8 +93,9 @@ func newGrant(st *state.State, owner *clusterpb.Tenant, token *clusterpb.TenantT
 	named := map[string]bool{}
 	for id := range strings.SplitSeq(header, "|") {
 		if !g.Covers(st.Tenant(id)) {
+			covered := state.ShortList(g.Covered(st))
 			return nil, refuse(http.StatusForbidden, "the tenant header names %s, but the token covers only %s%s",
-				state.Quote(id), state.ShortList(g.Covered(st)), frontendHint(id))
+				state.Quote(id), covered, frontendHint(id)).notCovered(state.Quote(id), covered)
 		}
 		named[id] = true
 	}

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-metrics/muster/api/cause"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
@@ -24,12 +25,29 @@ type refusal struct {
 	// final is true if the request itself is invalid, so that no newer control state
 	// would accept it.
 	final bool
+	cause cause.Code
+	// named and covered are set with cause.TenantNotCovered: the tenant in the header, and the credential's tenants.
+	named, covered string
 }
 
 // refuse returns an error response that is based on the control state, so the state must be
 // confirmed as current before it is sent.
 func refuse(code int, format string, args ...any) *refusal {
-	return &refusal{code: code, message: fmt.Sprintf(format, args...)}
+	return &refusal{code: code, message: fmt.Sprintf(format, args...), cause: cause.Other}
+}
+
+// because sets the refusal's cause.
+func (r *refusal) because(c cause.Code) *refusal {
+	r.cause = c
+	return r
+}
+
+// notCovered records that the tenant header names a tenant that the credential does not cover. Both texts are quoted or
+// listed as in the message.
+func (r *refusal) notCovered(named, covered string) *refusal {
+	r.named = named
+	r.covered = covered
+	return r.because(cause.TenantNotCovered)
 }
 
 // asFinal marks the refusal as independent of the control state, so that it is sent without
@@ -66,6 +84,7 @@ func (r *refusal) writeHeader(w http.ResponseWriter, req *http.Request, contentT
 		h.Set("Retry-After", "5")
 		h.Set("Connection", "close") // make the client reconnect, because another node may have a newer control state
 	}
+	cause.Set{r.cause}.Write(h)
 	h.Set("Content-Type", contentType)
 	h.Set("X-Content-Type-Options", "nosniff")
 	w.WriteHeader(r.code)
@@ -87,7 +106,12 @@ func writeJSON(w http.ResponseWriter, req *http.Request, r *refusal) {
 		kind = "unavailable"
 	}
 	r.writeHeader(w, req, "application/json")
-	_ = json.NewEncoder(w).Encode(map[string]string{"status": "error", "errorType": kind, "error": r.message})
+	body := map[string]string{"status": "error", "errorType": kind, "error": r.message}
+	if r.cause == cause.TenantNotCovered {
+		body["namedTenant"] = r.named
+		body["coveredTenants"] = r.covered
+	}
+	_ = json.NewEncoder(w).Encode(body)
 }
 
 var statusCodes = map[int]codes.Code{

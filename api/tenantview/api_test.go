@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/cause"
 	"github.com/muster-metrics/muster/api/rules"
 	"github.com/muster-metrics/muster/api/usage"
 	"github.com/muster-metrics/muster/cluster/state"
@@ -76,5 +77,5 @@ func TestReportsAreAdmittedLikeQueries(t *testing.T) {
 
 func TestATenantSeesThatItsRulesWaitForSamples(t *testing.T) {
 	require.Equal(t, "alerts are held, because their samples are late; recording rules wait, because samples are late",
-		delayForTenant("6 alerts are held, because their samples are outstanding; recording rules wait for n1"))
+		delayForTenant("any text about n1", cause.Set{cause.AlertsHeld, cause.RecordingWaits}))
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-metrics/muster/api/cause"
 	"github.com/muster-metrics/muster/api/tenancy"
 	"github.com/muster-metrics/muster/api/usage"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -128,7 +129,7 @@ func (a API) ruleGroupsOf(ctx context.Context, t *clusterpb.Tenant) any {
 		groups = append(groups, ruleGroup{
 			Namespace: g.Namespace, Group: g.Group, Rules: g.Rules, Names: g.Names, IntervalSeconds: g.IntervalSeconds,
 			LagSeconds: g.LagSeconds, Late: g.Late, LastEvaluation: g.LastEvaluation, Firing: g.Firing, Pending: g.Pending,
-			Delay:   delayForTenant(g.Delay),
+			Delay:   delayForTenant(g.Delay, g.DelayCauses),
 			Error:   replaced(g.Error, "a rule has failed: the list of rules shows its error"),
 			Warning: replaced(g.Warning, "a rule's result may be incomplete: an operator can see why"),
 		})
@@ -137,12 +138,12 @@ func (a API) ruleGroupsOf(ctx context.Context, t *clusterpb.Tenant) any {
 }
 
 // delayForTenant returns fixed texts, because a group's delay can name nodes.
-func delayForTenant(delay string) string {
+func delayForTenant(delay string, causes cause.Set) string {
 	var reasons []string
-	if strings.Contains(delay, "held, because") {
+	if causes.Has(cause.AlertsHeld) {
 		reasons = append(reasons, "alerts are held, because their samples are late")
 	}
-	if strings.Contains(delay, "recording rules wait") {
+	if causes.Has(cause.RecordingWaits) {
 		reasons = append(reasons, "recording rules wait, because samples are late")
 	}
 	if len(reasons) > 0 {

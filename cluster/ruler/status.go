@@ -33,6 +33,8 @@ type GroupStatus struct {
 	// Delay explains why evaluations wait or are skipped, or why alerts are held. Error and Warning hold the first error
 	// and warning of the rules.
 	Delay, Error, Warning string
+	// AlertsHeld and RecordingWaits report whether Delay includes these reasons.
+	AlertsHeld, RecordingWaits bool
 	// Rules holds *rules.AlertingRule and *rules.RecordingRule values, which must not be changed. Of their Query, only
 	// the method String works.
 	Rules []rules.Rule
@@ -61,6 +63,10 @@ func (w *worker) status(now time.Time) (GroupStatus, *group) {
 	defer w.mu.Unlock()
 	p, g := w.progress, w.group
 	s := GroupStatus{LastEvaluation: p.began, EvaluationTime: p.took, Lag: max(now.Sub(p.due), 0), Delay: cmp.Or(p.waitsFor, p.incident)}
+	if p.waitsFor == "" {
+		s.AlertsHeld = p.alertsHeld
+		s.RecordingWaits = p.recordingWaits
+	}
 	if !p.open.IsZero() {
 		s.Lag = max(s.Lag, now.Sub(p.open))
 	}
@@ -90,7 +96,8 @@ func (w *worker) status(now time.Time) (GroupStatus, *group) {
 // reportIncident publishes the unwritten results, the waiting rules and the held alerts.
 func (w *worker) reportIncident() {
 	var open time.Time
-	reasons := []string{w.describeHold(), w.waiting.reason}
+	hold := w.describeHold()
+	reasons := []string{hold, w.waiting.reason}
 	if !w.waiting.last.IsZero() {
 		open = w.group.after(w.waiting.last)
 	}
@@ -102,7 +109,13 @@ func (w *worker) reportIncident() {
 	}
 	incident := strings.Join(slices.DeleteFunc(reasons, func(reason string) bool { return reason == "" }), "; ")
 	awaitsInputs := w.waiting.reason != "" && w.outbox.failure == nil && len(w.outbox.queue) == 0
-	w.update(func(p *progress) { p.open, p.incident, p.awaitsInputs = open, incident, awaitsInputs })
+	w.update(func(p *progress) {
+		p.open = open
+		p.incident = incident
+		p.awaitsInputs = awaitsInputs
+		p.alertsHeld = hold != ""
+		p.recordingWaits = w.waiting.reason != ""
+	})
 }
 
 // Report returns the ruler's part of a heartbeat.

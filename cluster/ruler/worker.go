@@ -67,6 +67,8 @@ type progress struct {
 	incident string
 	// awaitsInputs is true if that evaluation waits for samples of senders or other groups.
 	awaitsInputs bool
+	// alertsHeld and recordingWaits report whether incident includes these reasons.
+	alertsHeld, recordingWaits bool
 }
 
 func (r *Ruler) startWorker(life context.Context, key Key) *worker {

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"net/http"
 	"slices"
+
+	"github.com/muster-metrics/muster/api/cause"
 )
 
 // WritePort returns a fake write port that accepts one token, which covers several tenants and belongs to the first.
@@ -17,6 +19,7 @@ func (c Cluster) WritePort(token string, covered ...string) http.Handler {
 		body, found := c.tenantResponses(named, covered)[r.URL.Path]
 		switch {
 		case r.Header.Get("Authorization") != "Bearer "+token:
+			cause.Set{cause.NoToken}.Write(w.Header())
 			w.WriteHeader(http.StatusUnauthorized)
 			body = object{"error": "no tenant token"}
 		case named != "" && !slices.Contains(covered, named):

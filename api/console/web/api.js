@@ -12,8 +12,9 @@ export const prefix = new URL('..', import.meta.url).pathname.replace(/\/+/g, '/
 const tokenKey = 'muster-token' + prefix
 
 export class Problem extends Error {
-  constructor(status, body) {
-    super(errorText(body.error || 'the node responded with status ' + status))
+  constructor(status, body, causes) {
+    super(errorText(body.error || 'the node responded with status ' + status, causes, body))
+    this.causes = causes || []
     this.status = status
     this.field = body.field
     this.next = body.next
@@ -125,7 +126,7 @@ export async function request(path, { method = 'GET', tenant, body, form, signal
   if (forTenant && ['unavailable', 'internal'].includes(content.errorType)) content.error = unavailable
   if (forTenant && content.warnings && !answer.headers.has('Muster-Complete')) content.warnings = tenantWarnings(content.warnings)
   if (answer.ok) return [content, answer.headers]
-  const problem = new Problem(answer.status, content)
+  const problem = new Problem(answer.status, content, answer.headers.get('Muster-Causes')?.split(','))
   const refused = answer.status === 401 || (forTenant && content.errorType === 'forbidden')
   if (refused && headers.Authorization === authorized().Authorization) { // another tab may have replaced the token
     accepted = false

@@ -20,15 +20,30 @@ export const unavailable = 'some data is unavailable, or the service is busy: tr
 // The query API explains outages in terms of nodes and rings, on which a tenant cannot act. The functions below
 // reword those explanations. They are not access control.
 
-const rewordings = [
-  [/(incomplete answer|the group's owner).*/s, unavailable],
-  [/(not enough memory for this query).*/s, '$1: ask for a shorter range or fewer series, or try again later'],
-  [/(query was cancelled by )(tenant )?.*/s, (_, start, own) => start + (own ? 'this tenant' : 'an operator')],
-  [/^the tenant header names (".*"), but .* (".*").*/s, 'this link is for tenant $1, but your credential belongs to $2: sign in as $1'],
-  [/^the tenant header names (".*"), but the token/, 'this link is for tenant $1, but your token'],
-]
+const rewordings = {
+  incomplete: () => unavailable,
+  owner_unknown: () => unavailable,
+  query_memory: () => 'not enough memory for this query: ask for a shorter range or fewer series, or try again later',
+  cancelled_by_tenant: () => 'the query was cancelled by this tenant',
+  cancelled_by_operator: () => 'the query was cancelled by an operator',
+  tenant_not_covered: (body) => `this link is for tenant ${body.namedTenant}, but your credential covers only ${body.coveredTenants}: sign in as ${body.namedTenant}`,
+}
 
-export const errorText = (text) => (forTenant ? rewordings.reduce((result, pair) => result.replace(...pair), text) : text)
+// Lists of queries and rules include the errors of other members. Releases up to 0.7.0 send them without causes.
+const olderWordings = {
+  incomplete: 'incomplete answer',
+  query_memory: 'not enough memory for this query',
+  cancelled_by_tenant: 'query was cancelled by tenant ',
+  cancelled_by_operator: 'query was cancelled by ',
+}
+const olderCauses = (text) => Object.keys(olderWordings).filter((cause) => text.includes(olderWordings[cause]))
 
+/** Returns the text to show for an error. causes are the node's codes for it, and body is the response. */
+export function errorText(text, causes = olderCauses(text), body = {}) {
+  const cause = forTenant && causes.find((c) => Object.hasOwn(rewordings, c))
+  return cause ? rewordings[cause](body) : text
+}
+
+// These warnings are Prometheus' own.
 export const tenantWarnings = (all) => [...new Set(all.map((w) => (
   /^(PromQL |results truncated)/.test(w) ? w : 'this result may be incomplete or inexact: an operator can see why')))]

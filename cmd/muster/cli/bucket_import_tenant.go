@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/muster-metrics/muster/api/cause"
 	"github.com/muster-metrics/muster/ship/overlap"
 )
 
@@ -59,7 +60,7 @@ func (t *importTenant) Unread(err error) { t.unread = cmp.Or(t.unread, err) }
 func (t *importTenant) Metrics(ctx context.Context, mint, maxt int64) ([]string, error) {
 	r := getRequest("/api/v1/label/__name__/values")
 	r.query = url.Values{"start": {strconv.FormatInt(mint/1000-1, 10)}, "end": {strconv.FormatInt(maxt/1000+1, 10)}}
-	raw, err := t.send(ctx, r)
+	raw, header, err := t.send(ctx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -69,26 +70,46 @@ func (t *importTenant) Metrics(ctx context.Context, mint, maxt int64) ([]string,
 		Infos    []string `json:"infos"`
 	}
 	err = decode(raw, &response)
-	t.noteMissing(response.Warnings, response.Infos)
+	t.noteUnread(header, response.Warnings, response.Infos)
 	return response.Data, err
 }
 
 func (t *importTenant) RemoteRead(ctx context.Context, body []byte) ([]byte, error) {
-	return t.send(ctx, request{method: http.MethodPost, path: "/api/v1/read", query: url.Values{}, stream: bytes.NewReader(body), streamType: "application/x-protobuf"})
-}
-
-// noteMissing looks for the messages with which the query API says that a result lacks samples.
-func (t *importTenant) noteMissing(warnings, infos []string) {
-	for _, text := range slices.Concat(warnings, infos) {
-		if strings.Contains(text, "samples may be missing:") || strings.Contains(text, "not read from the bucket") {
-			t.Unread(errors.New(text))
-		}
+	raw, header, err := t.send(ctx, request{method: http.MethodPost, path: "/api/v1/read", query: url.Values{}, stream: bytes.NewReader(body), streamType: "application/x-protobuf"})
+	if err != nil {
+		return nil, err
 	}
+	t.noteUnread(header, header.Values("Muster-Warning"), header.Values("Muster-Info"))
+	return raw, nil
 }
 
-func (t *importTenant) send(ctx context.Context, r request) ([]byte, error) {
+// harmlessCauses are the warnings with which a result still has every sample that an import could duplicate.
+var harmlessCauses = cause.Set{
+	cause.PowerFailure,
+	cause.AcceptedLoss,
+	cause.LostBeforeUpload,
+	cause.DiscardedBlocks,
+	cause.LostTenant,
+	cause.ConflictingValues,
+	cause.LabelsNotIgnored,
+}
+
+// noteUnread records whether a response may lack samples that the tenant has. An unknown cause counts as such.
+func (t *importTenant) noteUnread(header http.Header, warnings, infos []string) {
+	causes := causesOf(header, slices.Concat(warnings, infos)...)
+	if !slices.ContainsFunc(causes, func(c cause.Code) bool { return !harmlessCauses.Has(c) }) {
+		return
+	}
+	messages := warnings
+	if causes.Has(cause.BucketUnread) {
+		messages = slices.Concat(warnings, infos)
+	}
+	t.Unread(errors.New(cmp.Or(strings.Join(messages, "; "), "the cluster does not read its bucket; see the setting history")))
+}
+
+func (t *importTenant) send(ctx context.Context, r request) ([]byte, http.Header, error) {
 	if t.failures >= maxFailedReads {
-		return nil, errors.New("the node did not respond to several queries")
+		return nil, nil, errors.New("the node did not respond to several queries")
 	}
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
@@ -96,24 +117,23 @@ func (t *importTenant) send(ctx context.Context, r request) ([]byte, error) {
 	r.forCopy = true
 	req, err := t.cl.build(ctx, r)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	resp, err := t.cl.http.Do(req)
 	if err != nil {
 		t.failures++
-		return nil, rootCause(err)
+		return nil, nil, rootCause(err)
 	}
 	defer resp.Body.Close()
 	t.failures = 0
-	t.noteMissing(resp.Header.Values("Muster-Warning"), resp.Header.Values("Muster-Info"))
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxComparedBytes+1))
 	switch {
 	case len(body) > maxComparedBytes:
-		return nil, overlap.ErrTooLarge
+		return nil, nil, overlap.ErrTooLarge
 	case resp.StatusCode == http.StatusUnprocessableEntity || resp.StatusCode == http.StatusRequestEntityTooLarge:
-		return nil, fmt.Errorf("%w: %s", overlap.ErrTooLarge, refusal(resp.StatusCode, body).Text)
+		return nil, nil, fmt.Errorf("%w: %s", overlap.ErrTooLarge, refusal(resp.StatusCode, body).Text)
 	case resp.StatusCode != http.StatusOK:
-		return nil, errors.New(refusal(resp.StatusCode, body).Text)
+		return nil, nil, errors.New(refusal(resp.StatusCode, body).Text)
 	}
-	return body, err
+	return body, resp.Header, err
 }

@@ -158,6 +158,8 @@ type request struct {
 	tenant       string // value of the tenant header; the node refuses the request if the token is another tenant's
 	forCopy      bool   // whether the query does not count as a use of its metrics
 	id           string // value of the Muster-Request-Id header, which makes retries idempotent; empty if the change cannot be retried safely
+
+	onHeader func(http.Header) // receives the header of a 2xx response; may be nil
 }
 
 func getRequest(path string) request { return request{method: http.MethodGet, path: path} }
@@ -271,10 +273,14 @@ func (cl *client) copy(ctx context.Context, r request, w io.Writer) error {
 			return fmt.Errorf("read the response from %s: %w", cl.where, err)
 		}
 		f := refusal(resp.StatusCode, body)
+		f.causes = causesOf(resp.Header, f.Text)
 		if cl.isTenant() && f.Code == exitDenied && !bytes.Contains(body, []byte(`"errorType"`)) { // only the query API's errors have this field
 			f.Text, f.Next = cl.where+" does not accept a tenant's token", tenantPortAdvice
 		}
 		return f
+	}
+	if r.onHeader != nil {
+		r.onHeader(resp.Header)
 	}
 	if _, err := io.Copy(w, in); err != nil {
 		return fmt.Errorf("read the response from %s: %w", cl.where, err)

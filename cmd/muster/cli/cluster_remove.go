@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/cause"
 )
 
 func clusterRemove(std stdio) *cli.Command {
@@ -89,5 +89,5 @@ func waitForRemoval(ctx context.Context, cl *client, std stdio, node string, lim
 // isFromRemoved reports whether the error is a response in which the named node reports that it has
 // itself been removed from the cluster.
 func (f *failure) isFromRemoved(node string) bool {
-	return f.status == http.StatusForbidden && f.Node == node && strings.Contains(f.Text, node+" was removed from cluster")
+	return f.status == http.StatusForbidden && f.Node == node && f.causes.Has(cause.NodeRemoved)
 }

@@ -152,7 +152,7 @@ func shownState(st admin.Status, node, membership string) string {
 	if membership == "active" && st.IsImpaired(node) {
 		return "impaired"
 	}
-	if membership == "active" && st.IsSilent(node) {
+	if membership == "active" && isSilent(st, node) {
 		return "unreachable"
 	}
 	return membership

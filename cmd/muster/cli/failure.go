@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/cause"
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
@@ -46,6 +47,8 @@ type failure struct {
 	Warnings []string `json:"warnings,omitempty"`
 
 	cause error
+	// causes holds the codes of the node's response.
+	causes cause.Set
 	// status is the HTTP status code, or 0 if there was no response.
 	status int
 	// sent is true if the server may have received the request even though no response

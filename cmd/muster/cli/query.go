@@ -13,13 +13,11 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/muster-metrics/muster/api/cause"
 	"github.com/muster-metrics/muster/api/usertext"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cmd/muster/display"
 )
-
-// incompletePrefix is the prefix of the query API's errors and warnings about incomplete results.
-const incompletePrefix = "incomplete answer"
 
 func queryCommand(std stdio) *cli.Command {
 	return &cli.Command{
@@ -53,15 +51,11 @@ func queryCommand(std stdio) *cli.Command {
 			if cl.isTenant() {
 				r.tenant = c.String("tenant")
 			}
+			var header http.Header
+			r.onHeader = func(h http.Header) { header = h }
 			raw, err := cl.raw(c.Context, r)
-			if f := (*failure)(nil); errors.As(err, &f) && strings.HasPrefix(f.Text, incompletePrefix) {
-				f.Next = "add --partial to see the available data"
-				if strings.Contains(f.Text, "not answer") {
-					f.Next = "start the missing nodes, or " + f.Next
-				}
-				if strings.Contains(f.Text, state.ErrNoCluster.Error()) {
-					f.Text, f.Next = state.ErrNoCluster.Error(), "run `muster cluster init` here, or `muster cluster join`"
-				}
+			if f, ok := errors.AsType[*failure](err); ok {
+				f.adviseOnQuery()
 			}
 			if err == nil && !cl.isTenant() {
 				err = checkTenant(c, cl, c.String("tenant"))
@@ -72,8 +66,22 @@ func queryCommand(std stdio) *cli.Command {
 			if wantsJSON(c) {
 				return std.json(json.RawMessage(raw))
 			}
-			return std.samples(raw, c.String("output") == "csv")
+			return std.samples(raw, header, c.String("output") == "csv")
 		},
+	}
+}
+
+// adviseOnQuery adds the next step to the error for an incomplete result.
+func (f *failure) adviseOnQuery() {
+	const partial = "add --partial to see the available data"
+	switch {
+	case f.causes.Has(cause.NoCluster):
+		f.Text = state.ErrNoCluster.Error()
+		f.Next = "run `muster cluster init` here, or `muster cluster join`"
+	case f.causes.Has(cause.NodesSilent):
+		f.Next = "start the missing nodes, or " + partial
+	case f.causes.Has(cause.Incomplete):
+		f.Next = partial
 	}
 }
 
@@ -162,7 +170,7 @@ func queryRequest(c *cli.Context, expr string) (request, error) {
 }
 
 // samples prints a query response in human-readable form, or for spreadsheets.
-func (s stdio) samples(raw []byte, asCSV bool) error {
+func (s stdio) samples(raw []byte, header http.Header, asCSV bool) error {
 	var a struct {
 		Warnings []string `json:"warnings"`
 		Infos    []string `json:"infos"`
@@ -174,10 +182,10 @@ func (s stdio) samples(raw []byte, asCSV bool) error {
 	if err := decode(raw, &a); err != nil {
 		return err
 	}
+	if causesOf(header, a.Warnings...).Has(cause.Incomplete) {
+		s.notef("the result is incomplete\n")
+	}
 	for _, w := range a.Warnings {
-		if strings.HasPrefix(w, incompletePrefix) {
-			s.notef("the result is incomplete\n")
-		}
 		printWarning(s.err, w)
 	}
 	for _, info := range a.Infos {

@@ -15,8 +15,8 @@ func TestQueryShowsHistograms(t *testing.T) {
 		`{"data":{"resultType":"matrix","result":[{"metric":{"__name__":"h"},"values":[[60,"1"],[180,"NaN"]],"histograms":[[120,{"count":"0","sum":"0"}]]}]}}`: "h{}\n  1970-01-01T00:01:00Z  1\n  1970-01-01T00:02:00Z  {count:0, sum:0}\n  1970-01-01T00:03:00Z  NaN\n",
 	} {
 		var out bytes.Buffer
-		require.NoError(t, stdio{out: &out, err: &out}.samples([]byte(answer), false))
+		require.NoError(t, stdio{out: &out, err: &out}.samples([]byte(answer), nil, false))
 		require.Equal(t, want, out.String())
 	}
-	require.Error(t, stdio{}.samples([]byte(`{"data":{"resultType":"vector","result":[{"metric":{},"value":[1,[]]}]}}`), false))
+	require.Error(t, stdio{}.samples([]byte(`{"data":{"resultType":"vector","result":[{"metric":{},"value":[1,[]]}]}}`), nil, false))
 }

@@ -69,6 +69,9 @@ func TestTheTenantsConsoleKeepsSecrets(t *testing.T) {
 	} {
 		assert.Equal(t, want, evaluate[string](b, fmt.Sprintf(`import('/console/api.js').then((m) => new m.Problem(422, { error: %q }).message)`, text)))
 	}
+	const withCauses = `import('/console/api.js').then((m) => new m.Problem(422, { error: %q }, [%q]).message)`
+	assert.Equal(t, "the query was cancelled by an operator", evaluate[string](b, fmt.Sprintf(withCauses, "reworded, about n1", "cancelled_by_operator")))
+	assert.Equal(t, "1:1: incomplete answer", evaluate[string](b, fmt.Sprintf(withCauses, "1:1: incomplete answer", "other")))
 
 	b.do(chromedp.Click(chromedp.CSS("nav a")))
 	assert.Contains(t, b.sees("refusals", "Nothing was refused"), "an unknown token", "an empty list does not prove that all samples were stored")

@@ -20,7 +20,7 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
-	"github.com/muster-metrics/muster/api/prom"
+	"github.com/muster-metrics/muster/api/cause"
 )
 
 // Client sends the queries of one tenant.
@@ -111,8 +111,9 @@ func (c *Client) attempt(ctx context.Context, one call) (mayPass bool, _ error) 
 }
 
 func incompleteReason(h http.Header) string {
+	causes, _ := cause.Read(h)
 	switch {
-	case h.Get(prom.BucketUnreadHeader) != "":
+	case causes.Has(cause.BucketUnread):
 		return "the bucket has samples of these times, but the cluster does not read it: see the setting history"
 	case h.Get("Muster-Complete") == "true":
 		return ""

@@ -46,7 +46,7 @@ const Finished = ({ q, most }) => html`
         <${Tag}>${q.endpoint}<//>
         <${Origin} q=${q} />
         <span>· ${ago(q.finished)}</span></div>
-      ${q.error && html`<span class="small error">${errorText(q.error)}</span>`}</div>
+      ${q.error && html`<span class="small error">${errorText(q.error, q.causes)}</span>`}</div>
     <div class="cost"><b class="num nowrap">${bytes(q.memory_bytes)}</b><${Bar} part=${q.memory_bytes / most} warn=${9} bad=${9} /></div>
   </li>`
 

@@ -83,7 +83,7 @@ function Rule({ r, tenant }) {
         <span class="small soft">${labelText(r.labels)}</span><div class="spread" />
         <a class="link small" data-test="rule-graph" href=${to('query', { tenant, expr: r.type === 'recording' ? selectorOf(r.name) : r.query })}>Graph</a></div>
       <code>${r.query}</code>
-      ${r.lastError && html`<span class="small error">${errorText(r.lastError)}</span>`}
+      ${r.lastError && html`<span class="small error">${errorText(r.lastError, r.lastErrorCauses)}</span>`}
       ${alerts.slice(0, maxAlerts).map((a) => html`<${Alert} key=${a.text} a=${a} />`)}
       ${alerts.length > maxAlerts && html`
         <a class="link small" href=${to('query', { tenant, show: 'table', expr: `ALERTS{alertname=${JSON.stringify(r.name)}}` })}>and ${exact(alerts.length - maxAlerts)} more</a>`}

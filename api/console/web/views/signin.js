@@ -28,8 +28,8 @@ export function SignIn({ error, onDone }) {
     onDone()
   }
   const refused = error.status === 401 || error.status === 403
-  const needsToken = !forTenant || (error.status === 401 && /^no /.test(error.message) && !hasToken())
-  const expected = forTenant && error.message.startsWith('no tenant token')
+  const expected = forTenant && error.causes?.includes('no_token')
+  const needsToken = !forTenant || ((expected || error.causes?.includes('no_certificate')) && !hasToken())
   const message = mistake || (!expected && (tried || error.message !== noToken) && error.message)
   if (isLocal) return html`<${Closed} error=${error} refused=${refused} />` // `muster console` does not accept typed tokens
   return html`
