@@ -218,7 +218,7 @@ robust: build ## kill, freeze and partition real nodes, and check their response
 ifneq ($(findstring paging,$(ONLY)),)
 	@scripts/programs.sh $(BUILD) prometheus prometheus-alertmanager minio
 endif
-	PATH="$(abspath $(BUILD))/bin:$$PATH" $(BUILD)/robust --muster $(BUILD)/muster $(if $(SEEDS),--seeds $(SEEDS)) $(if $(SEED),--seed $(SEED)) $(if $(DURATION),--duration $(DURATION)) $(if $(NODES),--nodes $(NODES)) $(if $(ONLY),--only $(ONLY)) $(ROBUST)
+	PATH="$(abspath $(BUILD))/bin:$$PATH" $(BUILD)/robust --muster $(BUILD)/muster $(if $(SEEDS),--seeds $(SEEDS)) $(if $(SEED),--seed $(SEED)) $(if $(DURATION),--duration $(DURATION)) $(if $(NODES),--nodes $(NODES)) $(if $(ONLY),--only $(ONLY)) $(if $(SCENARIO),--scenario $(SCENARIO) $(if $(FULL),,--quick)) $(ROBUST)
 ifeq ($(ONLY),)
 	@echo; echo "control plane, one process: 1,000 nodes, 100,000 tenants:"
 	$(GO) test -run '^$$' -bench 'ApplyPutTenant|PutRing|Snapshot|Footprint' -benchmem ./cluster/state | grep -E '^(cpu|Benchmark)'

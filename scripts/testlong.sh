@@ -1,15 +1,18 @@
 #!/usr/bin/env bash
-# Runs the parts in scripts/testlong.txt, stalest first, and records each pass in scripts/testlong.passed.
+# Runs the parts in scripts/testlong.txt, stalest first.
 #   ONLY=life,upgrade   selects parts
 #   MINUTES=30          runs only the parts that fit
 # With the argument "names" or "ages", it lists the parts instead.
 #
 # A part that prints a line starting with "not run" has not passed. The exit code is 1 if a part has failed,
 # and otherwise 3 if a part was not run.
+#
+# A pass is recorded as a trailer of a commit message: "Passed: PART COMMIT TIME". The script prints the trailers
+# to add, and remembers its own passes in build/test-long/passed.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit
 list=scripts/testlong.txt
-passed=scripts/testlong.passed
+passed=build/test-long/passed
 only=${ONLY:-}
 minutes=${MINUTES:-}
 # The parts' make targets have their own ONLY. CI would turn a missing program into a failure.
@@ -17,12 +20,19 @@ unset ONLY MINUTES MAKEFLAGS CI
 export TEST_LONG=1 PATH="$PWD/build/bin:$PATH"
 
 names() { awk 'NF && !/^#/ {print $1}' $list; }
-row() { awk -v part="$2" '$1 == part' "$1"; }
+row() { awk -v part="$1" '$1 == part' $list; }
+
+# The lines of this variable are the recorded passes, the newest first.
+passes=$({
+  git log --grep='^Passed: ' --format='%(trailers:key=Passed,valueonly)'
+  cat $passed
+} 2>/dev/null | sort -r -k3,3)
+last_pass() { awk -v part="$1" '$1 == part {print; exit}' <<<"$passes"; }
 
 ages() {
   local part commit time since
   for part in $(names); do
-    read -r _ commit time <<<"$(row $passed "$part")"
+    read -r _ commit time <<<"$(last_pass "$part")"
     if [ -z "$commit" ]; then
       printf '%-16s has no recorded pass\n' "$part"
     else
@@ -35,20 +45,21 @@ ages() {
 stalest_first() {
   local part time
   for part in $(names); do
-    read -r _ _ time <<<"$(row $passed "$part")"
+    read -r _ _ time <<<"$(last_pass "$part")"
     echo "${time:-0} $part"
   done | sort -s -k1,1 | cut -d' ' -f2
 }
 
 # tested_commit prints the commit, or nothing if the work tree differs from it.
 tested_commit() {
-  [ -n "$(git status --porcelain -- . ":!$passed")" ] || git rev-parse --short=8 HEAD
+  [ -n "$(git status --porcelain)" ] || git rev-parse --short=8 HEAD
 }
 
 record() {
-  local others
-  others=$(awk -v part="$1" '$1 != part' $passed)
-  printf '%s\n' "$others" "$1 $2 $(date -u +%FT%TZ)" | grep . | sort >$passed
+  local pass
+  pass="$1 $2 $(date -u +%FT%TZ)"
+  echo "$pass" >>$passed
+  trailers+=" --trailer 'Passed: $pass'"
 }
 
 # run_part PART PROGRAM COMMAND sets the variable result.
@@ -86,8 +97,9 @@ for part in ${only//,/ }; do
 done
 
 summary=
+trailers=
 for part in $(stalest_first); do
-  read -r _ estimate program command <<<"$(row $list "$part")"
+  read -r _ estimate program command <<<"$(row "$part")"
   [[ -z $only || ,$only, == *,$part,* ]] || continue
   [[ -z $minutes ]] || ((SECONDS / 60 + estimate <= minutes)) || continue
   echo "== $part: $command"
@@ -97,6 +109,7 @@ for part in $(stalest_first); do
 done
 [ -n "$summary" ] || refuse "no part fits into $minutes minutes"
 echo "$summary"
+[ -z "$trailers" ] || printf '\nTo record the passes:\n  %s\n' "git commit --allow-empty -m 'testlong: record passes'$trailers"
 case $summary in
 *FAILED*) exit 1 ;;
 *"not run"*) exit 3 ;;

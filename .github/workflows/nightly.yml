@@ -49,8 +49,8 @@ jobs:
       - run: |
           curl -fsSL https://github.com/thanos-io/thanos/releases/download/v0.42.4/thanos-0.42.4.linux-amd64.tar.gz | tar -xz -C "$RUNNER_TEMP"
           echo "$RUNNER_TEMP/thanos-0.42.4.linux-amd64" >>"$GITHUB_PATH"
-      # Each night tries new seeds.
-      - run: make test-long ONLY=${{ matrix.part }} SEED=$((GITHUB_RUN_NUMBER * 10))
+      # Each night tries new seeds. FULL gives the scenarios of heal long faults, both cluster sizes and further seeds.
+      - run: make test-long ONLY=${{ matrix.part }} FULL=1 SEED=$((GITHUB_RUN_NUMBER * 10))
       - if: failure() && matrix.part == 'fuzz'
         uses: actions/upload-artifact@v4
         with:

@@ -115,6 +115,9 @@ func TestEachScenarioHasATier(t *testing.T) {
 	listed := strings.Join(slices.Compact(submatches(`make robust ONLY=(\S+)`, all.long)), ",")
 	require.ElementsMatch(t, parts, strings.Split(listed, ","), "the parts of scripts/robust, and of scripts/testlong.txt")
 
+	healing := submatches(`\{Name: "(\w+)"`, readText(t, "scripts/robust/scenarios/healscenarios.go"))
+	require.ElementsMatch(t, healing, submatches(`SCENARIO=(\w+)`, all.long), "the scenarios of heal, and of scripts/testlong.txt")
+
 	defined := submatches(`(\w+) += Scenario\{`, readText(t, "scripts/robust/fencing/scenarios.go"))
 	require.NotEmpty(t, defined)
 	require.Subset(t, submatches(`fencing\.(\w+)`, readText(t, "scripts/robust/parts.go")), defined)

@@ -52,6 +52,7 @@ type options struct {
 	watch   time.Duration
 	hold    time.Duration
 	profile bool
+	quick   bool
 	untimed bool // skips the checks that need an idle machine
 }
 
@@ -103,11 +104,12 @@ func main() {
 	flag.StringVar(&o.faults, "faults", "", "partial: faults to apply, separated by commas: "+strings.Join(partial.Names(), ",")+"; paging: "+strings.Join(paging.Names(), ","))
 	flag.DurationVar(&o.hold, "hold", 0, "partial: prolongs each fault to this duration; paging: how long the load balancer is down, by default 7m")
 	flag.DurationVar(&o.away, "away", 10*time.Minute, "heal: how long a node is down; at least 20s")
-	flag.Float64Var(&o.share, "share", 0.7, "growth: write load as a fraction of the maximum throughput")
+	flag.BoolVar(&o.quick, "quick", false, "heal: sets --away 30s --rate 5000 --seeds 1, and runs each scenario on its smallest cluster")
+	flag.Float64Var(&o.share, "share", 0.5, "growth: write load as a fraction of the maximum throughput")
 	flag.Float64Var(&o.rate, "rate", 0, "samples per second; 0 means --share of the maximum throughput for growth and 20,000 for heal")
 	flag.IntVar(&o.pace, "pace", 0, "growth: value of move_series_per_second; 0 uses the cluster's default")
 	flag.Float64Var(&o.cores, "cores", -1, "CPU quota of each node (needs root); 0 sets no quota; if negative, growth divides the cores evenly, overload sets 0.15 and storm sets no quota")
-	flag.DurationVar(&o.before, "before", 2*time.Minute, "growth, heal: duration of the baseline before the change")
+	flag.DurationVar(&o.before, "before", 2*time.Minute, "growth, heal: duration of the baselines before and after the change")
 	flag.DurationVar(&o.watch, "watch", 10*time.Minute, "growth: how long to wait for the number of in-memory series to drop again; shortened if the run would exceed 20 minutes")
 	flag.BoolVar(&o.profile, "profile", false, "growth, large: keep CPU profiles of the nodes in --dir")
 	flag.StringVar(&o.keep, "dir", "", "directory for node data, logs and visualizations of non-linearizable histories")

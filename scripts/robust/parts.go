@@ -23,6 +23,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/rules"
 	"github.com/muster-metrics/muster/scripts/robust/scenarios"
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
+	"github.com/muster-metrics/muster/scripts/upgrade/rollout"
 )
 
 func timedChanges(ctx context.Context, o options) error {
@@ -196,7 +197,7 @@ func overload(ctx context.Context, o options) error {
 }
 
 // storm runs the scenario in which one tenant sends as fast as it can while other
-// tenants write at a steady rate.
+// tenants write at a steady rate. Each cluster size runs first with the last release, and then with this build.
 func storm(ctx context.Context, o options) error {
 	c := scenarios.Storm{
 		Budget: 512 << 20, // memory budget per node, small enough that a flood of new series exhausts it in a minute or two
@@ -204,10 +205,29 @@ func storm(ctx context.Context, o options) error {
 		Senders: 64, PerRequest: 1000, Each: min(o.duration, 40*time.Second),
 		Cores: max(o.cores, 0), // No CPU quota by default: the overloading tenant would use it up and get all tenants throttled.
 	}
-	storm := func(ctx context.Context, r *testbed.Run) error { return scenarios.RunStorm(ctx, r, c) }
-	err := o.onEachSize(ctx, "storm", storm)
+	release, err := rollout.LastRelease(ctx, ".", o.keep)
+	if errors.Is(err, rollout.ErrNoRelease) {
+		fmt.Println("not run: storm compares with the last release, but", err)
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	err = o.onEachSize(ctx, "storm", func(ctx context.Context, r *testbed.Run) error {
+		say("the release %s:", release.Name)
+		reference := r.Again()
+		reference.Binary = release.Binary
+		reference.Dir = r.Dir + "-released"
+		compared := c
+		var err error
+		if compared.Reference, err = scenarios.MeasureStorm(ctx, reference, c); err != nil {
+			return fmt.Errorf("release %s: %w", release.Name, err)
+		}
+		say("this build:")
+		return scenarios.RunStorm(ctx, r, compared)
+	})
 	c.Flood, c.Block = true, time.Minute
-	return errors.Join(err, o.onEachSize(ctx, "flood", storm))
+	return errors.Join(err, o.onEachSize(ctx, "flood", func(ctx context.Context, r *testbed.Run) error { return scenarios.RunStorm(ctx, r, c) }))
 }
 
 // minAway is the shortest downtime after which a node is certain to have missed samples.
@@ -233,6 +253,11 @@ func heal(ctx context.Context, o options) error {
 			return fmt.Errorf("unknown scenario %q: choose from %s", name, healScenarioNames())
 		}
 	}
+	if o.quick {
+		o.away = 30 * time.Second
+		o.rate = 5000
+		o.seeds = 1
+	}
 	if o.away < minAway {
 		return fmt.Errorf("--away %v is too short: a node must be down for at least %v", o.away, minAway)
 	}
@@ -256,7 +281,8 @@ func heal(ctx context.Context, o options) error {
 	var failed []error
 	for _, nodes := range o.sizes() {
 		for _, s := range scenarios.HealScenarios {
-			if chosen(s.Name) && s.On(nodes) {
+			isRepeated := o.quick && o.nodes == 0 && nodes > 3 && s.On(3)
+			if chosen(s.Name) && s.On(nodes) && !isRepeated {
 				failed = append(failed, once(s, nodes, o.first))
 			}
 		}

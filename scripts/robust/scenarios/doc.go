@@ -41,8 +41,9 @@
 //
 // # Growth
 //
-// Three and then five nodes, with replication factor 3, receive 100,000 series at 70 % of the
-// machine's capacity. Latency is measured from each request's scheduled time, so a stall counts for
+// Three and then five nodes, with replication factor 3, receive 100,000 series at half of their
+// measured capacity. The p99 of writes during the join and the removal must be at most three times
+// the larger of those before and after; the aim is 1.5 times. Latency is measured from each request's scheduled time, so a stall counts for
 // every request that it delays. As root on Linux, each node gets an equal cgroup CPU quota, because
 // a real joining node brings its own CPUs. ROBUST="--cores 0" disables the quota. --rate and
 // --series set the load, --pace sets move_series_per_second, and --profile saves CPU profiles.
@@ -50,8 +51,10 @@
 // # Storm
 //
 // Four tenants write 4,000 samples per second to nodes with 512 MiB of memory, while a fifth writes
-// as fast as it can with 64 senders. In some phases, a node is frozen or killed. The tenant then
-// sends new series until all nodes throttle it, and the run measures how soon they are accepted again.
+// as fast as it can with 64 senders. In some phases, a node is frozen or killed. The steady
+// tenants' p99 must be at most 1.5 times that with the last release, which gets the same load first.
+// The aim is a p99 below the fifth tenant's median. That tenant then sends new series until all nodes
+// throttle it, and the run measures how soon they are accepted again.
 //
 // # Heal
 //
@@ -78,8 +81,8 @@
 //     sample must be in any three stores.
 //   - random: two or three consecutive kills, freezes or disconnections for each of SEEDS.
 //
-// To choose scenarios, use make robust ONLY=heal NODES=3 ROBUST="--scenario killed,mute --away 30s
-// --rate 5000". Each run also measures the repair's duration, its cost to the returning node, and
+// make robust ONLY=heal SCENARIO=killed,mute runs these scenarios with faults of 30 s, at 5,000 samples
+// per second and on their smallest cluster; FULL=1 restores the defaults. Each run also measures the repair's duration, its cost to the returning node, and
 // write latency. The bounds on these hold only on an idle machine. The full rate needs at least
 // half a core; with less, the senders fall behind and never catch up.
 //

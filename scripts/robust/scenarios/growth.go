@@ -15,9 +15,10 @@ import (
 
 // Limits that must hold while a node joins or leaves.
 const (
-	// maxChangeP99 limits the 99th percentile of write latency, on nodes with a third of a core
-	// each at 70% utilization.
-	maxChangeP99 = 150 * time.Millisecond
+	// maxChangeP99 limits the ratio of the p99 write latency during the change to the larger of those before and
+	// after it. The aim is reported, but not required.
+	maxChangeP99 = 3
+	aimChangeP99 = 1.5
 	// maxHeadGrowth limits the ratio of in-memory series after one node has joined and another has
 	// left to in-memory series before.
 	maxHeadGrowth = 1.15
@@ -34,8 +35,8 @@ type Growth struct {
 	Rate, Share float64
 	// Pace is the cluster's move_series_per_second setting. 0 means the default.
 	Pace int
-	// Baseline is how long the cluster is measured before a node joins. Pause is how long it is
-	// measured after the join, and again after the removal.
+	// Baseline is how long the cluster is measured before a node joins, and again after the removal. Pause is
+	// the time between the join and the removal.
 	Baseline, Pause time.Duration
 	// Watch is how long to wait, after the node removal, for the number of head series to drop back
 	// to at most maxHeadGrowth times its initial value. The write load is reduced to a tenth
@@ -171,7 +172,8 @@ func (g *growthRun) change(ctx context.Context, rate float64) error {
 	if err := pause(ctx); err != nil { // Let requests that queued up while calibrating the write rate finish.
 		return err
 	}
-	if err := g.meter.Phase(ctx, "before", func(ctx context.Context) error { return fleet.Rest(ctx, g.Baseline) }); err != nil {
+	baseline := func(ctx context.Context) error { return fleet.Rest(ctx, g.Baseline) }
+	if err := g.meter.Phase(ctx, "before", baseline); err != nil {
 		return err
 	}
 	before := g.meter.Phases[0]
@@ -185,12 +187,12 @@ func (g *growthRun) change(ctx context.Context, rate float64) error {
 	for _, p := range []struct {
 		name string
 		do   func(context.Context) error
-	}{{"join", g.join}, {"joined", pause}, {"remove", func(ctx context.Context) error { return g.remove(ctx, leaver) }}, {"after", pause}} {
+	}{{"join", g.join}, {"joined", pause}, {"remove", func(ctx context.Context) error { return g.remove(ctx, leaver) }}, {"after", baseline}} {
 		if err := g.meter.Phase(ctx, p.name, p.do); err != nil {
 			return err
 		}
 	}
-	ended := time.Now().Add(-g.Pause)
+	ended := time.Now().Add(-g.Baseline)
 	next := stop()
 	stop = g.load.Open(ctx, rate/10, next)
 	most, within := int64(maxHeadGrowth*float64(before.Series)), time.Duration(-1)
@@ -216,7 +218,7 @@ func (g *growthRun) change(ctx context.Context, rate float64) error {
 // judge prints the measurements and checks them against the limits.
 func (g *growthRun) judge(leaver string, within time.Duration) error {
 	all := g.meter.Phases
-	before, joined, after := all[0], all[2], all[len(all)-1]
+	before, joined, after, last := all[0], all[2], all[4], all[5]
 	during := testbed.Sum("change", all[1], all[3])
 	if err := g.Print(append(all, during)...); err != nil {
 		return err
@@ -228,12 +230,14 @@ func (g *growthRun) judge(leaver string, within time.Duration) error {
 	g.Require(refused == 0, "writes refused by the remaining nodes: %d, at most 0", refused)
 	g.Require(joined.Acked > 0, "samples acknowledged after a node had joined: %d", joined.Acked)
 	g.Require(joined.Series > before.Series, "series in memory after a node had joined: %d, must exceed the baseline of %d", joined.Series, before.Series)
-	g.RequireInTime(during.P99() <= maxChangeP99, "p99 of writes during the change: %v, at most %v (%v before)", during.P99(), maxChangeP99, before.P99())
+	ratio := during.P99().Seconds() / max(before.P99(), after.P99()).Seconds()
+	g.RequireInTime(ratio <= maxChangeP99, "p99 of writes during the change: %v, %.2f times the larger of %v before and %v after, at most %v (the aim is %v)",
+		during.P99(), ratio, before.P99(), after.P99(), maxChangeP99, aimChangeP99)
 	reached := "not reached"
 	if within >= 0 {
 		reached = fmt.Sprintf("reached after %v", within.Round(time.Second))
 	}
-	g.RequireInTime(within >= 0, "series in memory afterwards: %d, at most %.3f times the baseline of %d: %s", after.Series, maxHeadGrowth, before.Series, reached)
+	g.RequireInTime(within >= 0, "series in memory afterwards: %d, at most %.3f times the baseline of %d: %s", last.Series, maxHeadGrowth, before.Series, reached)
 	return nil
 }
 

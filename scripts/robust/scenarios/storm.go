@@ -14,9 +14,9 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
 )
 
-// maxSteadyP99 limits the p99 write latency of the well-behaved tenants while another tenant
-// overloads the cluster or a node is frozen. It assumes that nodes and senders share two CPUs.
-const maxSteadyP99 = 150 * time.Millisecond
+// maxSteadyP99 limits the ratio of the steady tenants' p99 write latency to that with the last release, while another
+// tenant overloads the cluster or a node is frozen.
+const maxSteadyP99 = 1.5
 
 var boundPhases = []string{"storm", "node frozen", "storm, node frozen"}
 
@@ -43,7 +43,12 @@ type Storm struct {
 	Block time.Duration
 	// Cores is the CPU quota of each node. If it is 0, the nodes share the machine's cores.
 	Cores float64
+	// Reference holds the result of MeasureStorm for the last release. Without it, latency is not judged.
+	Reference SteadyP99
 }
+
+// SteadyP99 holds the steady tenants' p99 write latency by phase.
+type SteadyP99 map[string]time.Duration
 
 // stormRun holds the state of a running scenario in which one tenant overloads the cluster.
 type stormRun struct {
@@ -55,6 +60,8 @@ type stormRun struct {
 	round  int
 	// nextSeries is the number of the first series that the storm tenant has not sent yet.
 	nextSeries int
+	// isReference limits the run to the phases whose latency is judged.
+	isReference bool
 }
 
 const stormTenant = "storm"
@@ -62,6 +69,31 @@ const stormTenant = "storm"
 // RunStorm runs the scenario in which one tenant sends as fast as it can. The writes of the other
 // tenants, which send at a steady rate, must not be refused or slow.
 func RunStorm(ctx context.Context, r *testbed.Run, c Storm) error {
+	s := &stormRun{Storm: c, Run: r}
+	return s.run(ctx, func() error {
+		if err := s.judge(); err != nil {
+			return err
+		}
+		return r.CountBack(ctx, s.steady, s.storm)
+	})
+}
+
+// MeasureStorm puts the same load on a cluster as RunStorm, and only measures it.
+func MeasureStorm(ctx context.Context, r *testbed.Run, c Storm) (SteadyP99, error) {
+	s := &stormRun{Storm: c, Run: r, isReference: true}
+	measured := SteadyP99{}
+	err := s.run(ctx, func() error {
+		for _, p := range s.meter.Phases {
+			measured[p.Name] = p.P99()
+		}
+		return s.Print(s.meter.Phases...)
+	})
+	return measured, err
+}
+
+// run starts a cluster, runs the phases, and calls finish before it stops the cluster.
+func (s *stormRun) run(ctx context.Context, finish func() error) error {
+	c, r := s.Storm, s.Run
 	args := []string{"--memory-budget", fmt.Sprintf("%dB", c.Budget)}
 	if c.Block > 0 {
 		args = append(args, "--tsdb.block-duration", c.Block.String())
@@ -75,7 +107,9 @@ func RunStorm(ctx context.Context, r *testbed.Run, c Storm) error {
 		tenants = append(tenants, fmt.Sprintf("steady-%d", i+1))
 	}
 	r.Summary = fmt.Sprintf("%d tenants write %.0f samples/s while another tenant sends as fast as it can", c.Steady, c.Rate)
-	s, to := &stormRun{Storm: c, Run: r, round: 2, nextSeries: c.Senders * c.PerRequest}, load.TargetsOf(r.Fleet.Nodes)
+	s.round = 2
+	s.nextSeries = c.Senders * c.PerRequest
+	to := load.TargetsOf(r.Fleet.Nodes)
 	var err1, err2 error
 	s.steady, err1 = load.New(load.Config{Tenants: tenants, Series: c.Series, Labels: 10, PerRequest: c.SteadyPerRequest}, to)
 	s.storm, err2 = load.New(load.Config{Tenants: []string{stormTenant}, Series: c.Senders * c.PerRequest, Labels: 10, PerRequest: c.PerRequest, InFlight: c.Senders}, to)
@@ -93,10 +127,7 @@ func RunStorm(ctx context.Context, r *testbed.Run, c Storm) error {
 	if err := s.runPhases(ctx); err != nil {
 		return err
 	}
-	if err := s.judge(); err != nil {
-		return err
-	}
-	return r.CountBack(ctx, s.steady, s.storm)
+	return finish()
 }
 
 // stormPhase is one phase of the scenario. The optional prepare step is not measured.
@@ -110,14 +141,16 @@ func (s *stormRun) phases() []stormPhase {
 		return []stormPhase{{"flood", nil, s.flood}, {"recovery", nil, s.awaitRecovery}}
 	}
 	steady := func(ctx context.Context) error { return fleet.Rest(ctx, s.Each) }
-	return []stormPhase{
+	judged := []stormPhase{
 		{"before", nil, steady},
 		{"storm", nil, s.sendStorm},
 		{"node frozen", s.avoidLastNode, s.whileFrozen(steady)},
 		{"storm, node frozen", nil, s.whileFrozen(s.sendStorm)},
-		{"after", nil, steady},
-		{"storm, node killed", nil, s.stormWithKill},
 	}
+	if s.isReference {
+		return judged
+	}
+	return append(judged, stormPhase{"after", nil, steady}, stormPhase{"storm, node killed", nil, s.stormWithKill})
 }
 
 // runPhases runs all phases of the overload scenario while the well-behaved tenants write at a
@@ -164,12 +197,22 @@ func (s *stormRun) judge() error {
 			continue
 		}
 		s.Require(len(p.Writes) > 0 && len(p.Refused) == 0, "steady tenants' writes in phase %q: %d, %d refused, at most 0", p.Name, len(p.Writes), len(p.Refused))
-		if slices.Contains(boundPhases, p.Name) {
-			s.RequireInTime(p.P99() <= maxSteadyP99, "p99 of steady tenants' writes in phase %q: %v, at most %v", p.Name, p.P99(), maxSteadyP99)
+		if released, ok := s.Reference[p.Name]; ok && slices.Contains(boundPhases, p.Name) {
+			ratio := p.P99().Seconds() / released.Seconds()
+			s.RequireInTime(ratio <= maxSteadyP99, "p99 of steady tenants' writes in phase %q: %v, %.2f times the last release's %v, at most %v", p.Name, p.P99(), ratio, released, maxSteadyP99)
+		}
+		if strings.HasPrefix(p.Name, "storm") {
+			fmt.Fprintf(s.Out, "median of the storm tenant's writes in phase %q: %v; the aim is a lower p99 for the steady tenants, which is %v\n", p.Name, s.stormMedian(p), p.P99())
 		}
 	}
 	s.RequireInTime(memory <= s.Budget, "memory of a node: %d MiB, at most %d", memory>>20, s.Budget>>20)
 	return nil
+}
+
+// stormMedian returns the median latency of the storm tenant's writes that were sent during a phase.
+func (s *stormRun) stormMedian(p testbed.Phase) time.Duration {
+	sent := s.storm.Answers().Which(func(a *load.Answer) bool { return a.Final() && !a.Due.Before(p.Began) && a.Due.Before(p.Ended) })
+	return sent.Quantile(0.5).Round(100 * time.Microsecond)
 }
 
 // warmUp runs the overloading tenant once without measuring. That creates all series and allocates

@@ -26,6 +26,15 @@ func Released(ctx context.Context, repo, dir string) ([]Release, error) {
 	return buildReleases(ctx, repo, dir, releases)
 }
 
+// LastRelease is like Released, for the newest release only.
+func LastRelease(ctx context.Context, repo, dir string) (Release, error) {
+	built, err := buildReleases(ctx, repo, dir, releases[len(releases)-1:])
+	if err != nil {
+		return Release{}, err
+	}
+	return built[0], nil
+}
+
 func buildReleases(ctx context.Context, repo, dir string, names []string) ([]Release, error) {
 	if b := os.Getenv("MUSTER_RELEASED"); b != "" {
 		return []Release{{Name: filepath.Base(b), Binary: b}}, nil
