@@ -36,4 +36,44 @@
 // The ledger is valid for only one bucket, which is identified by a marker object (identity.go). A
 // scan that has windows to build starts with a test write (monitor.go), and uploads nothing if that
 // write fails.
+//
+// # The ledger's file
+//
+// ledger/uploads lists the local blocks whose samples are in the bucket. Each line is a CRC-32C in eight hex digits,
+// a space, and the JSON object that it covers:
+//
+//   - tenant, incarnation, block: the tenant and the local block's ULID
+//   - uploaded: when the bucket had all its samples, in RFC 3339; the zero time for empty and fetched blocks
+//   - verified: when the line was written
+//   - merged: the samples are in blocks with other ULIDs
+//   - fetched: the block was copied from replicas that had already uploaded its samples
+//   - lost, losses, loss_ms: the block awaits another upload after a loss, or, if losses is 0, the rest of a partial
+//     first upload; the number of losses, which restarts at 1 when a time range is lost for the first time; when the
+//     last was noticed
+//   - waiting, ever_lost: the time ranges that await an upload, and all that have had a loss, each with min_time and
+//     exclusive max_time
+//   - repeated: the time ranges that another member has uploaded again, each with uploaded_ms
+//   - waiting_block: the block's ID while lost is true; block is then zero, so that 0.6.0 ignores the line
+//   - upload: the line describes a block that this node has uploaded, as in the catalogue
+//
+// A merged local block gets the earliest uploaded and the latest verified of its inputs.
+//
+// Lines are appended, and the file is rewritten when most of them refer to deleted blocks. A corrupt line is dropped,
+// and its block awaits an upload again. The ledger is valid for one bucket: ledger/bucket.json has that bucket's id,
+// the time of its first use as since_ms, and a hash of its settings as location.
+//
+// # Lost blocks
+//
+// A loss ends only if the block returns, or on one of these proofs:
+//
+//   - Other blocks have exactly its sources, or all samples of the up to 128 local blocks from which it was built,
+//     except for samples that this cluster has deleted.
+//   - Other blocks have the same series and timestamps, according to a hash. For imports, and blocks of Thanos or of
+//     0.7.0, the same time range and number of samples must suffice.
+//   - The nodes had no gap in that time, and the samples that they have uploaded again or erased for deletions add up
+//     to at least its number. Deleted samples count once the nodes have erased them.
+//
+// An upload after a loss extends the local retention only once for each two-hour range. A damaged block is marked
+// when new blocks have all its samples. After a restore or take-over, the blocks in the former instance's last
+// catalogue are expected too; its later uploads can vanish unnoticed until the next listing.
 package ship

@@ -62,4 +62,43 @@
 // a gap (quarantine.go). Blocks from other nodes go to the archive and never directly into a
 // tenant's directory: without the from-out-of-order hint, the next replay would discard the WAL
 // samples before the block's end.
+//
+// # Disk space
+//
+// Large tenants lose their oldest blocks first. A tenant is large if it uses at least the tenants' mean disk space,
+// and at least half as much as the largest tenant; this is checked again after each block.
+//
+// Compactions and erasures in the bucket may take 64 MiB from the margin of free space. If too little is spare, the
+// node shrinks its cache of the bucket, and drops blocks that have been in the bucket for an hour. Of the sum of the
+// spare space, the cache and the uploaded blocks, it plans compactions for a quarter, and frees about half at most. A
+// job that needs more fails without dropping blocks.
+//
+// # Files of a tenant
+//
+//   - archive/: older blocks, which are opened on demand. A merged block has compaction level 1, and a new ULID with
+//     the time of its newest input
+//   - merging.json: the ULIDs of a merge's output and inputs, until the inputs are removed. After a crash, the node
+//     deletes the output if it has all inputs. Otherwise it verifies the output and removes the remaining inputs
+//   - metadata.log: the line muster metadata 1, then records with a length (4 bytes), a CRC-32C (4 bytes) and a body:
+//     the time last received (8 bytes), then family, type, help and unit, each preceded by its length as a varint.
+//     Integers are little-endian
+//   - exemplars.json: the size of the exemplar buffer
+//   - erased-counts.json: the last 4,096 numbers of samples that were erased from uploaded blocks, by block, deletion
+//     and window, to check second uploads
+//   - erased.json: for each erased deletion, the revision at which it became final. After restoring a block by hand,
+//     remove this file and restart
+//   - rested.json: a marker that an idle tenant needs no WAL replay
+//   - salvaged-series.gz: the series that keep their place in the series limit after a power cut or an early
+//     compaction, as a gzipped gob stream of encoded label sets
+//   - chunks-orphaned: a marker that the next opening must rebuild chunks_head/, because the WAL no longer lists all
+//     of its series
+//   - logs-repairing, logs-incomplete: markers that the logs may have lost records, before and after the gap is
+//     recorded
+//
+// A local block's meta.json may have these compaction.hints, which Prometheus and Thanos ignore:
+//
+//   - muster-originals:<mint>,<maxt>,<ID> …: come from these local blocks, which were merged or had deleted series
+//   - muster-fetched: were copied from other nodes
+//   - muster-rulings: settle conflicting values
+//   - muster-shipped-to:<bucket ID>: are already in that bucket
 package tsdb

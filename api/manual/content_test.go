@@ -99,3 +99,14 @@ func TestStartAndGuidesAreShortAndAvoidInternals(t *testing.T) {
 	require.LessOrEqual(t, words["Start"], 3000)
 	require.LessOrEqual(t, words["Start"]+words["Guides"], 15_000)
 }
+
+// A release that adds a page removes as many words elsewhere.
+func TestTheManualDoesNotGrow(t *testing.T) {
+	words := 0
+	for name := range theBook(t).pages {
+		source, err := fs.ReadFile(docs.Files, name)
+		require.NoError(t, err)
+		words += len(bytes.Fields(source))
+	}
+	require.LessOrEqual(t, words, 59_000, "keep what changes an operator's decision, and move mechanisms to package comments")
+}

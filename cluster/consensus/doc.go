@@ -5,4 +5,9 @@
 // or its state has diverged. The FSM outlives engines: it applies the log and publishes each state
 // once its revision is recorded on disk. Member health and the leader's tasks belong to the
 // packages roster and leader.
+//
+// Transfers have no overall time limit. They fail if the peer does not respond within 3 seconds, or makes no progress
+// for 10. A leader that refuses every change for 10 seconds restarts its Engine. A node takes a snapshot after 4 MiB
+// of changes, or after the size of its previous snapshot if that is larger, and its log holds about twice that
+// amount.
 package consensus

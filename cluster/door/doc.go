@@ -24,4 +24,7 @@
 // The dialing side verifies the server in the same way and checks that it reached the intended
 // node. It can also name a specific Raft server (DialServer), because a node that has discarded its
 // Raft log has a new Raft server ID.
+//
+// Peers take up to 250 ms to reconnect to a returning node. If another node fails meanwhile, writes get 503 and are
+// retried.
 package door

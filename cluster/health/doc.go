@@ -19,4 +19,7 @@
 //	departure.go, forecast.go         the progress and predicted effects of a drain or removal
 //	move.go, series.go                the progress and cost of a slot move
 //	storerepair.go                    a store's progress in fetching its missing samples
+//
+// A heartbeat names up to 128 tenants with gaps or unreadable files. Beyond that, findings may also list unaffected
+// tenants.
 package health

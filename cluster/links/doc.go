@@ -10,4 +10,16 @@
 //	leadership.go  whether this node abandons its term
 //
 // Time is counted in rounds, so a process that was paused blames no peer. Nothing here accesses the disk.
+//
+// # When a link is broken
+//
+// A link is broken if 13 of the last 15 seconds had no response to a ping, or 12 of 30 if the failures are
+// intermittent. It counts as working about 15 seconds after its repair, or a minute after intermittent failures. The
+// leader impairs one of its ends: the node with more broken or lossy links, and otherwise a draining node or a
+// follower. A node whose links already work again, as after a pause, stays ready. A refused connection counts as a
+// stopped process, not as a broken link.
+//
+// If most voters cannot call the leader, another leads within 20 seconds. Queries that do not need a silent member
+// wait for it less than 3 seconds. An impaired node loses its vote, its slots, its rules and its uploads like a node
+// that is down. All of this needs release 0.7.0 on every member.
 package links

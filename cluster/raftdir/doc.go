@@ -15,4 +15,7 @@
 // alternately, so the previous value survives a torn write. After a crash the node replays the
 // newest snapshot and the log up to the recorded revision. Later log entries may be uncommitted and
 // are applied only when a leader confirms them.
+//
+// The files revision, floor, generation and generation.newest each hold a little-endian 64-bit number followed by its
+// xxhash64. Two copies, at offsets 0 and 4096, are written alternately, so that one survives a torn write.
 package raftdir

@@ -26,6 +26,13 @@
 // The interval covers the noise between bursts. It does not cover differences between two starts of
 // a cluster, such as the layout of its heap, so repeat a run whose result is close to a limit. The
 // CPU time includes the nodes' background work during the other cluster's bursts.
+//
+// # Other systems
+//
+// Comparisons need prometheus, thanos, or VictoriaMetrics' vmstorage, vminsert and vmselect on the PATH. With
+// --scraped, Prometheus scrapes one node exporter as 100 targets, and sends requests of up to 2,000 samples. The
+// measurement has no queries and no bucket, and ends before the first block is written. Each system must then return
+// as many samples as Prometheus.
 package main
 
 import (

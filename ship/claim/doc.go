@@ -13,4 +13,11 @@
 //
 // Members also compare the counters that they have read. A node whose bucket lacks a renewal that another member has
 // read uses a different copy of the bucket, and does not change it.
+//
+// The record is renewed every ten minutes. An exact image of a single node's disk yields within two minutes if the
+// original runs. A cluster that was upgraded from 0.6.0 may be a clone, so another catalogue of 0.6.0 within a week
+// counts as another instance.
+//
+// An original that returns after a copy has taken over reports the copy's marks, and does not follow them. A block
+// that the copy has compacted replaces its inputs, unless it lacks series that only the copy has deleted.
 package claim

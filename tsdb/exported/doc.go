@@ -18,4 +18,28 @@
 //
 // Names.Rename performs the renaming. Names.Split translates matchers on shown labels into matchers
 // on stored labels. Sorted orders renamed series by their shown labels.
+//
+// # Origins in block IDs
+//
+// An upload renames a series' own tenant_id to exported_tenant_id, but a sender may also write exported_tenant_id
+// itself. To tell these cases apart after compaction, the block's ID records which one applies.
+//
+// The last four bytes of an uploaded block's ULID are the big-endian CRC-32 of the first twelve, XORed with 0x100 +
+// 16 × A + B. A and B are the origins of the exported_ names of the replica and tenant labels, in alphabetical order
+// of these labels:
+//
+//   - 0: unknown, also for a series that was written with a gap after two or more exported_ names
+//   - 1: none: no series has an exported_ name
+//   - 2: the name with the most prefixes
+//   - 3: none: the tenant wrote these names
+//   - 4, 5: the name with one prefix, or with two
+//
+// For example, 0x112 means that no series has exported_receive_replica, and that exported_tenant_id was written as
+// tenant_id.
+//
+// A Compactor must not merge blocks with different origins. In the replica label, the last two digits of the
+// cluster's ID are XORed with A−2 and B−2, where these are positive. The catalogue has the cluster's ID itself.
+//
+// If the CRC is not XORed (exact_names in the catalogue), series with an origin other than 2 have the label
+// __written_names__.
 package exported

@@ -5,6 +5,27 @@
 // directory. An entry is added after its file is durable, and is removed before its file is
 // deleted. After a crash, a manifest may therefore list too few files, but never a file that the
 // node itself deleted.
+//
+// # Gaps for missing files
+//
+//   - wal/, a segment or the checkpoint: all writes that are not in a block yet
+//   - wbl/ or a segment: the writes since out-of-order samples were last compacted
+//   - chunks_head/ or a file in it: none, because chunks are rebuilt from the WAL and WBL
+//   - a block or a file in it: the block's time range
+//   - several blocks: from each block's start until it was written
+//
+// Losing an idle tenant's logs causes no gap, because they contain no samples. A WAL segment that was created less
+// than 15 seconds before the node was killed is not listed yet.
+//
+// # Fields
+//
+//   - blocks: each block's id, mint, exclusive maxt, number of chunk_files, and whether it is archived
+//   - head.wal, .wbl, .chunks: file numbers from first to before end; first may be -1 during a truncation
+//   - head.checkpoint: the number of files in the WAL's checkpoint
+//   - head.wal_since, .wbl_since: the time from which writes may exist only in that log
+//   - head.checked: a replay of the logs skips no sample. Without this field, the logs are compared with the TSDB
+//     when it opens
+//   - lost: which of wal, wbl and chunks lack files, until the TSDB is reopened
 package manifest
 
 import (

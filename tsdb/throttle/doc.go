@@ -15,4 +15,12 @@
 //
 // Refusals are retryable, and compactions are those of package tsdb, so a crash loses no sample. It
 // resets everything except the usual sizes.
+//
+// # Sizes
+//
+// A tenant's usual size is its largest memory use of the last three hours, including labels and histogram buckets. A
+// new size counts after an hour, or sooner if the tenant has settled at it below 3/8 of the budget or after a slot
+// move. A tenant is growing if it exceeds its usual size by 1/64 to 3/64 of the budget, depending on the free memory.
+// Series that return after a compaction, or arrive within five minutes of a slot move, need no allowance.
+// ARCHITECTURE.md lists all thresholds.
 package throttle

@@ -9,4 +9,14 @@
 // A repair stores the result of a poll as rulings: chunks with one sample and a Mark, in a block of
 // their own. No existing file changes, so a crash leaves either the ruling or the difference that
 // caused the poll. Reads apply the rulings (Apply), which expire like other samples.
+//
+// # Ties
+//
+// Without a majority, replicas keep their values, and vote again if a replica was down. A backfill waits for such
+// replicas and then records the tie, so that the queries' warning outlasts the original replicas.
+//
+// Uploads cannot be undone, so a replica waits while a write quorum of the others is down or unreadable. It may have
+// the last copy of acknowledged samples, so all waiting ends a day after the block range or after the node got its
+// bucket, whichever is later, or when the node is removed. After a tie, or if its disk is too full for a merge, a
+// node uploads its blocks unmerged, but without outvoted values. Removing these may use the disk's last 256 MiB.
 package vote

@@ -2,6 +2,9 @@
 //
 // Nothing invalidates an entry. Instead, every query fetches the current stamps before it reads samples, and reuses
 // only the steps for whose reach they are unchanged; see docs/decisions/result-cache.md.
+//
+// A PromQL note may appear for two positions in the expression, and a subquery's note may remain for one step after
+// its cause has left the range.
 package resultcache
 
 import (

@@ -10,4 +10,7 @@
 //
 // A node saves its record before it deletes a block and before it uses an ID. A crash or a failed write can only lose
 // IDs or lengthen an outage, which makes queries read more blocks.
+//
+// A block of release 0.7.0 or earlier counts as the members' own if one of them ran such a release when it was
+// created, and that release has not taken over the bucket since.
 package holdings

@@ -4,6 +4,20 @@
 //	minio.go  runs MinIO and uploads blocks
 //	proxy.go  serves one block under many IDs and times, adds latency and counts requests
 //	shift.go  moves the samples in a response to another time
+//
+// # Method
+//
+// The benchmark needs Linux, thanos and minio, and fails if a figure exceeds its limit. SERIES=60000 shortens it, and
+// BENCH="--history reads" or "--history compaction" selects a part.
+//
+// For reads, one generated two-day block has a million counters, a sample every 15 s and an index of 703 MB. Most
+// unread chunks are omitted. A proxy in front of MinIO serves it as 183 consecutive blocks, adds 20 ms to each
+// request, and counts the requests for blocks. A second node reads the same blocks through a Thanos Store Gateway
+// with default caches, and must return equal results. Their CPU times are medians of five alternating runs.
+//
+// For compaction, the benchmark's process merges four two-hour blocks in three ways. Prometheus' compactor reads and
+// writes local files. merge.Write also verifies its output. A node's job also downloads and checks the inputs,
+// uploads the output over HTTP, and reads it back.
 package history
 
 import (
