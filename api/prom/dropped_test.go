@@ -25,6 +25,7 @@ func (r reply) requireWarning(t testing.TB, text string) {
 	t.Helper()
 	require.Equal(t, http.StatusOK, r.code, "%s", r.Error)
 	require.False(t, r.complete)
+	require.NotEmpty(t, r.causes, "%q", r.Warnings)
 	require.Contains(t, strings.Join(r.Warnings, "\n"), text)
 }
 
@@ -48,6 +49,7 @@ func TestEveryReadOfDroppedTimesWarns(t *testing.T) {
 		m.api.ServeTenant(w, readRequest(t, "", kind, readQuery("m")), "a")
 		require.Empty(t, w.Header().Get("Muster-Complete"))
 		require.Contains(t, w.Header().Get("Muster-Warning"), text)
+		require.Equal(t, "dropped_blocks", w.Header().Get("Muster-Causes"))
 
 		m.query("a", "m[30m]").requireComplete(t)
 		m.query("untouched", "m[1h]").requireComplete(t)

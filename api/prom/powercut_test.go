@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/api/cause"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
@@ -38,6 +39,7 @@ func (r reply) warned(t testing.TB) string {
 	t.Helper()
 	require.Equal(t, http.StatusOK, r.code, "%s", r.Error)
 	require.False(t, r.complete)
+	require.Equal(t, cause.Set{cause.PowerFailure}, r.causes)
 	require.Len(t, r.Warnings, 1)
 	require.Contains(t, r.Warnings[0], "no node has them")
 	return r.Warnings[0]

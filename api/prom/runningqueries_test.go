@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
+	"github.com/muster-metrics/muster/api/cause"
 	"github.com/muster-metrics/muster/api/querylimit"
 	"github.com/muster-metrics/muster/cluster/fanout"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -115,6 +116,7 @@ func TestACancelledQueryStopsOnAllMembers(t *testing.T) {
 		require.Equal(t, statusClosed, end.code)
 		require.Equal(t, "canceled", end.Type)
 		require.Equal(t, "the query was cancelled by operator token ab12", end.Error)
+		require.Equal(t, cause.Set{cause.CancelledByOperator}, end.causes)
 		require.False(t, end.complete)
 		require.Empty(t, queries["n2"].List(t.Context(), operator).Queries)
 		_, err = queries["n2"].Cancel(t.Context(), id, operator)

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -18,6 +19,7 @@ import (
 	"go.uber.org/goleak"
 	"google.golang.org/grpc"
 
+	"github.com/muster-metrics/muster/api/cause"
 	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -199,6 +201,7 @@ func (m *member) write(key tsdb.Key, ls labels.Labels, samples ...sample) {
 type reply struct {
 	code     int
 	complete bool
+	causes   cause.Set
 	Status   string
 	Data     json.RawMessage
 	Error    string
@@ -219,6 +222,7 @@ func record(t testing.TB, h http.Handler, r *http.Request) reply {
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, r)
 	out := reply{code: w.Code, complete: w.Header().Get("Muster-Complete") == "true"}
+	out.causes, _ = cause.Read(w.Header())
 	require.NoError(t, json.Unmarshal(w.Body.Bytes(), &out), "%s", w.Body)
 	return out
 }
@@ -253,6 +257,8 @@ func (r reply) requireIncomplete(t testing.TB) string {
 	require.Equal(t, http.StatusServiceUnavailable, r.code, "%s", r.Data)
 	require.Equal(t, "unavailable", r.Type)
 	require.False(t, r.complete)
+	require.Equal(t, strings.HasPrefix(r.Error, "incomplete answer"), r.causes.Has(cause.Incomplete), r.Error)
+	require.Equal(t, strings.Contains(r.Error, "not answer"), r.causes.Has(cause.NodesSilent), r.Error)
 	return r.Error
 }
 

@@ -111,7 +111,10 @@ func (c *cluster) checkCaches(descriptors []os.DirEntry) (count int) {
 	}
 	limit := 0
 	for _, n := range c.nodes {
-		if listed := n.run.Bucket.Catalogue.Latest(); listed != nil && !n.hasGateway.Load() {
+		if c.noBucket || n.hasGateway.Load() {
+			continue
+		}
+		if listed := n.run.Bucket.Catalogue.Latest(); listed != nil {
 			limit += 2 * len(listed.Blocks)
 		}
 	}
