@@ -24,6 +24,7 @@ const (
 	NodesSilent         Code = "nodes_silent" // a detail of Incomplete
 	NoCluster           Code = "no_cluster"   // a detail of Incomplete
 	QueryMemory         Code = "query_memory"
+	MemoryBusy          Code = "memory_busy" // other queries use the memory
 	CancelledByTenant   Code = "cancelled_by_tenant"
 	CancelledByOperator Code = "cancelled_by_operator"
 	NoToken             Code = "no_token"
@@ -113,6 +114,9 @@ func Wrap(err error, causes ...Code) error { return codedError{err, causes} }
 func Of(err error) Set {
 	if coded, ok := errors.AsType[codedError](err); ok {
 		return coded.causes
+	}
+	if errors.Is(err, budget.ErrBusy) {
+		return Set{MemoryBusy}
 	}
 	if errors.Is(err, budget.ErrMemory) {
 		return Set{QueryMemory}

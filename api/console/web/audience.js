@@ -23,6 +23,7 @@ export const unavailable = 'some data is unavailable, or the service is busy: tr
 const rewordings = {
   incomplete: () => unavailable,
   owner_unknown: () => unavailable,
+  memory_busy: () => unavailable,
   query_memory: () => 'not enough memory for this query: ask for a shorter range or fewer series, or try again later',
   cancelled_by_tenant: () => 'the query was cancelled by this tenant',
   cancelled_by_operator: () => 'the query was cancelled by an operator',

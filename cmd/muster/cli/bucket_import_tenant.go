@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/muster-metrics/muster/api/cause"
+	"github.com/muster-metrics/muster/api/history"
 	"github.com/muster-metrics/muster/ship/overlap"
 )
 
@@ -100,11 +101,11 @@ func (t *importTenant) noteUnread(header http.Header, warnings, infos []string) 
 	if !slices.ContainsFunc(causes, func(c cause.Code) bool { return !harmlessCauses.Has(c) }) {
 		return
 	}
-	messages := warnings
+	reason := strings.Join(warnings, "; ")
 	if causes.Has(cause.BucketUnread) {
-		messages = slices.Concat(warnings, infos)
+		reason = "samples of these times were not read from the bucket: they need " + history.EnableAdvice
 	}
-	t.Unread(errors.New(cmp.Or(strings.Join(messages, "; "), "the cluster does not read its bucket; see the setting history")))
+	t.Unread(errors.New(reason))
 }
 
 func (t *importTenant) send(ctx context.Context, r request) ([]byte, http.Header, error) {
