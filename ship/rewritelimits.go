@@ -72,9 +72,27 @@ func (l RewriteLimits) ensureSpace(ctx context.Context, bytes int64) error {
 
 func checkFits(bytes, spare int64) error {
 	if bytes > spare {
-		return fmt.Errorf("%w: it needs %d MiB of disk space, and %d MiB are spare", ErrTooLarge, bytes>>20+1, max(spare, 0)>>20)
+		return spaceError{needed: bytes, spare: spare}
 	}
 	return nil
+}
+
+// spaceError is the ErrTooLarge of a rewrite that lacks disk space.
+type spaceError struct{ needed, spare int64 }
+
+func (e spaceError) Error() string {
+	return fmt.Sprintf("%v: it needs %d MiB of disk space, and %d MiB are spare", ErrTooLarge, e.needed>>20+1, max(e.spare, 0)>>20)
+}
+
+func (spaceError) Unwrap() error { return ErrTooLarge }
+
+// UsableBytes returns the disk space that a rewrite may use. It requires SpareBytes.
+func (l RewriteLimits) UsableBytes() int64 { return l.availableBytes(requiredDivisor) }
+
+// MissingBytes returns the disk space that a failed rewrite has lacked, or 0 if it has failed for another reason.
+func MissingBytes(err error) int64 {
+	e, _ := errors.AsType[spaceError](err)
+	return e.needed - e.spare
 }
 
 // checkObject checks that there is space for an object, whose size meta.json may not list.

@@ -24,12 +24,14 @@ type failure struct {
 	retryAt time.Time
 	// confirmed is true if a passing error of the bucket cannot be the cause. Only then does the status have the error.
 	confirmed bool
+	// awaitedBytes is the usable disk space that ends the backoff, or nil if the job has not lacked space.
+	awaitedBytes *int64
 }
 
 // again returns the failure that follows f, which may be zero.
 func (f failure) again(err error) failure {
 	backoff := min(max(2*f.backoff, minBackoff), maxBackoff)
-	return failure{err, backoff, time.Now().Add(backoff), f.err != nil || errors.Is(err, ship.ErrTooLarge)}
+	return failure{err: err, backoff: backoff, retryAt: time.Now().Add(backoff), confirmed: f.err != nil || errors.Is(err, ship.ErrTooLarge)}
 }
 
 // failAgain is like failure.again, but counts from the start while the bucket does not work, or if the job was only
@@ -52,6 +54,16 @@ func (t *tenant) endBackoffs() {
 	}
 	if e := t.erasure; e != nil && (e.last.err != nil || e.blocked > 0) {
 		e.last.retryAt = time.Time{}
+	}
+}
+
+// endWaitsForSpace makes the jobs due whose missing disk space has become usable.
+func (t *tenant) endWaitsForSpace(usableBytes int64) {
+	for key, f := range t.failed {
+		if f.awaitedBytes != nil && usableBytes >= *f.awaitedBytes {
+			f.retryAt = time.Time{}
+			t.failed[key] = f
+		}
 	}
 }
 
@@ -124,6 +136,11 @@ func (w *Worker) compact(ctx context.Context, t *tenant, job Job) {
 		t.failed[job.Key] = w.failAgain(ctx, t.failed[job.Key], fmt.Errorf("compact tenant %s: %w", t.id, err))
 		w.failures.Inc()
 		w.cfg.Log.Warn("failed to compact blocks in the bucket, retrying", "tenant", t.id, "backoff", t.failed[job.Key].backoff, "err", err)
+	}
+	if f, failed := t.failed[job.Key]; failed && ship.MissingBytes(err) > 0 {
+		// Each early retry needs more space than the previous attempt had, so a job cannot retry in a loop.
+		f.awaitedBytes = new(w.cfg.Limits.UsableBytes() + ship.MissingBytes(err))
+		t.failed[job.Key] = f
 	}
 	if err == nil && job.Replacement == nil {
 		w.merged.Inc()

@@ -214,6 +214,7 @@ func (w *Worker) plan() (assigned []*tenant) {
 	repaired := repairs != w.repairs || len(listed.Damaged) < w.badMetas
 	w.repairs = repairs
 	w.badMetas = len(listed.Damaged)
+	usableBytes := w.cfg.Limits.UsableBytes()
 	former := w.tenants
 	w.tenants = map[string]*tenant{}
 	w.cfg.Cluster.State().WalkTenantsWithData(func(spec *clusterpb.Tenant) {
@@ -227,6 +228,7 @@ func (w *Worker) plan() (assigned []*tenant) {
 		if repaired {
 			t.endBackoffs()
 		}
+		t.endWaitsForSpace(usableBytes)
 		t.planJob(planner, listed, status)
 		t.planErasure(ship.DeletionsOf(spec), listed, status)
 	})

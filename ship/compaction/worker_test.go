@@ -56,11 +56,13 @@ func (b *workerBed) setHistory(mode string) {
 	b.Apply(&clusterpb.PutSettings{Settings: settings})
 }
 
-func newWorkerBed(t *testing.T) *workerBed {
+func newWorkerBed(t *testing.T) *workerBed { return workerBedWith(t, row(2, day)) }
+
+func workerBedWith(t *testing.T, blocks []catalogue.Block) *workerBed {
 	b := &workerBed{Cluster: statetest.New(t, time.Now, nil), InMemBucket: objstore.NewInMemBucket()}
 	b.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion})
 	b.setHistory(state.HistoryManage)
-	blocks, owner := row(2, day), b.PutTenant("a")
+	owner := b.PutTenant("a")
 	for i := range blocks {
 		blocks[i].Owner = owner
 		require.NoError(t, b.Upload(t.Context(), blocks[i].ID.String()+"/meta.json", strings.NewReader("{}")))
@@ -158,4 +160,30 @@ func TestTheSmallestWindowMergesFewerBlocksIfItIsTooLarge(t *testing.T) {
 		b.compact(t.Context(), tenant, job)
 		require.ErrorContains(t, tenant.failed[job.Key].err, want, "only an admitted job reads the indexes")
 	}
+}
+
+func TestAJobThatLackedDiskSpaceRunsWhenTheSpaceReturns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		blocks, yesterday := row(2, 2*hour), time.Now().UnixMilli()-day // only their window of 8 hours is due
+		for i := range blocks {
+			blocks[i].MinTime += yesterday
+			blocks[i].MaxTime += yesterday
+			blocks[i].UploadedMs += yesterday
+		}
+		b := workerBedWith(t, blocks)
+		spare := int64(-100 << 20)
+		b.cfg.Limits.SpareBytes = func() int64 { return spare }
+		b.compactor.Limits = b.cfg.Limits
+		require.True(t, b.round(t.Context()))
+		require.False(t, b.round(t.Context()), "the disk is still full")
+		require.ErrorIs(t, b.Status().Failures[0], ship.ErrTooLarge)
+
+		spare = -1
+		require.False(t, b.round(t.Context()), "too little space has returned")
+
+		spare = 1 << 30
+		require.True(t, b.round(t.Context()), "the job waits for its backoff")
+		require.False(t, b.round(t.Context()), "its failure for lack of an index has its own backoff")
+		require.Empty(t, b.Status().Failures)
+	})
 }
