@@ -72,7 +72,9 @@ func (c *cluster) checkCompacted() error {
 		if b.Marked || width == 0 {
 			continue
 		}
-		window := fmt.Sprintf("tenant %s, %v, closed %s, stream %d, imported %v, form %v", b.Tenant, width, age(closed), b.Stream, b.Imported, b.Form)
+		// After a mistaken bucket, compaction keeps repeated uploads apart from the others for catalogue.ReturnMs.
+		window := fmt.Sprintf("tenant %s, %v, closed %s, stream %d, imported %v, form %v, also in %q",
+			b.Tenant, width, age(closed), b.Stream, b.Imported, b.Form, b.FormerBuckets(time.Now().UnixMilli()))
 		due := max(closed.UnixMilli(), b.UploadedMs)
 		if b.Compacted && due == b.UploadedMs { // Late blocks are merged once a day.
 			due += day.Milliseconds()
