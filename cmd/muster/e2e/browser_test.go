@@ -54,24 +54,42 @@ func browse(t *testing.T, address string) *browser {
 	if os.Geteuid() == 0 { // Chromium's sandbox does not start as root
 		opts = append(opts, chromedp.NoSandbox)
 	}
-	allocator, endBrowser := chromedp.NewExecAllocator(context.Background(), opts...)
-	window, endWindow := chromedp.NewContext(allocator, chromedp.WithListener(b.listen))
-	b.window = window
+	end := b.start(opts)
 	t.Cleanup(func() {
 		if t.Failed() && b.open {
 			b.explain()
 		}
-		endWindow()
-		endBrowser()
+		end()
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		for _, what := range b.wrong {
 			t.Error(what)
 		}
 	})
-	require.NoError(t, chromedp.Do(window, chromedp.Navigate(address)))
+	require.NoError(t, chromedp.Do(b.window, chromedp.Navigate(address)))
 	b.open = true
 	return b
+}
+
+// start starts Chromium. It tries again, because Chromium occasionally crashes while it starts.
+func (b *browser) start(opts []chromedp.ExecAllocatorOption) (end func()) {
+	const attempts = 3
+	for attempt := 1; ; attempt++ {
+		allocator, endBrowser := chromedp.NewExecAllocator(context.Background(), opts...)
+		window, endWindow := chromedp.NewContext(allocator, chromedp.WithListener(b.listen))
+		end = func() {
+			endWindow()
+			endBrowser()
+		}
+		err := chromedp.Do(window)
+		if err == nil {
+			b.window = window
+			return end
+		}
+		end()
+		require.Less(b.t, attempt, attempts, "start Chromium: %v", err)
+		b.t.Logf("Chromium did not start: %v", err)
+	}
 }
 
 // listen records the browser events that fail the test.

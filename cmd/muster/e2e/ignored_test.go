@@ -62,7 +62,7 @@ func TestTheWordDefaultResetsEveryTenantField(t *testing.T) {
 		b := slottedBed(t, 1, 1, fewSlots)
 		b.cli(0, "tenant", "create", "a", "--active-series", "default")
 		for _, f := range admin.TenantFields() {
-			if f.ReadOnly || f.Path == "id" {
+			if f.ReadOnly || f.Path == "id" || f.Path == "series_retention" { // tenant_defaults has no such list
 				continue
 			}
 			value := map[admin.FieldType]string{admin.DurationField: "30m", admin.NumberField: "500", admin.BoolField: "true", admin.ListField: "[]"}[f.Type]

@@ -41,7 +41,8 @@ func TestKeepingWhatMattersAsTheManualSays(t *testing.T) {
 		require.Empty(t, b.alarms(0))
 		require.Empty(t, b.query(1, "-t", "team-a", "--time", "now-50d", "http_requests_total"))
 		require.Len(t, b.query(1, "-t", "team-a", "--time", "now-3d", "http_requests_total"), 1)
-		require.Contains(t, b.cli(2, "query", "-t", "team-a", "--time", "now-50d", "job:http_requests:rate5m"), `job="shop"}  2`)
+		// The rate's last digit depends on the group's evaluation times.
+		require.Regexp(t, `job="shop"}  (2|2\.0{12}\d*|1\.9{12}\d*)\n`, b.cli(2, "query", "-t", "team-a", "--time", "now-50d", "job:http_requests:rate5m"))
 	})
 }
 
