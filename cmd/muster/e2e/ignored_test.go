@@ -62,7 +62,7 @@ func TestTheWordDefaultResetsEveryTenantField(t *testing.T) {
 		b := slottedBed(t, 1, 1, fewSlots)
 		b.cli(0, "tenant", "create", "a", "--active-series", "default")
 		for _, f := range admin.TenantFields() {
-			if f.ReadOnly || f.Path == "id" || f.Path == "series_retention" { // tenant_defaults has no such list
+			if f.ReadOnly || f.Path == "id" {
 				continue
 			}
 			value := map[admin.FieldType]string{admin.DurationField: "30m", admin.NumberField: "500", admin.BoolField: "true", admin.ListField: "[]"}[f.Type]
@@ -74,6 +74,8 @@ func TestTheWordDefaultResetsEveryTenantField(t *testing.T) {
 				value = "2"
 			case f.Path == "ha.failover":
 				value = "1m"
+			case f.Path == "series_retention":
+				value = yamlFile(t, "- {match: m, keep: 2d}")
 			case f.Type == admin.LabelsField:
 				value, shown = "x=y", f.Path+".x"
 			case strings.HasSuffix(f.Path, "_url"):
@@ -96,7 +98,7 @@ func TestTheWordDefaultResetsEveryTenantField(t *testing.T) {
 				b.cli(0, "tenant", "apply", "-f", yamlFile(t, "id: a\n"+text))
 				require.Equal(t, f.Default, b.shownFields("tenant", "show", "a")[shown], f.Path)
 			}
-			if f.Path != "state" {
+			if f.Path != "state" && f.Path != "series_retention" { // tenant_defaults has neither field
 				b.cli(0, "settings", "set", setting+"="+value)
 				b.cli(0, "settings", "set", setting+"=default")
 				require.NotContains(t, b.shownFields("settings", "show"), "tenant_defaults."+shown)
