@@ -57,13 +57,13 @@ const maxSingleChecks = 16
 // labels lists the values of a label, or the label names if name is "". It keeps a string of a deleted series
 // only if a visible series has it. The strings of expired series stay until they are erased.
 func (q querier) labels(ctx context.Context, name string, hints *storage.LabelHints, ms []*labels.Matcher, list lookup) ([]string, annotations.Annotations, error) {
-	records := q.deleted.WithoutExpiries().For(ms)
-	if len(records) == 0 {
+	deletions := q.deleted.WithoutExpiries()
+	if len(deletions) == 0 {
 		return list(ctx, hints, ms...)
 	}
 	found, warnings, err := list(ctx, nil, slices.Clone(ms)...)
 	doubted := map[string]bool{}
-	for _, r := range records {
+	for _, r := range deletions.For(ms) {
 		var more []string
 		if err == nil {
 			more, _, err = list(ctx, nil, slices.Concat(ms, r.Matchers)...)
