@@ -215,6 +215,7 @@ type difference struct {
 type shortfall struct {
 	minute  int64
 	samples uint64
+	copies  uint64 // the other replica's samples of this minute that it has fetched from further replicas
 }
 
 // notCompared is a placeholder in a replica's list of incomplete time ranges. It marks a tenant
@@ -310,8 +311,9 @@ func (h *fetcher) compareTenant(ctx context.Context, c comparison, key tsdb.Key,
 // sample count and a checksum for each.
 func wellFormed(d *peerpb.TenantDigest, in diff.Minutes) bool {
 	n := len(d.GetMinutes())
-	return len(d.GetSamples()) == n && len(d.GetSums()) == n && (len(d.GetValueSums()) == 0 || len(d.GetValueSums()) == n) && slices.IsSorted(d.GetMinutes()) &&
-		!slices.ContainsFunc(d.GetMinutes(), func(n int64) bool { return !in.Has(n) })
+	isOptional := func(list []uint64) bool { return len(list) == 0 || len(list) == n }
+	return len(d.GetSamples()) == n && len(d.GetSums()) == n && isOptional(d.GetValueSums()) && isOptional(d.GetCopies()) &&
+		slices.IsSorted(d.GetMinutes()) && !slices.ContainsFunc(d.GetMinutes(), func(n int64) bool { return !in.Has(n) })
 }
 
 // diffDigests returns the difference between this store's digests and another replica's.
@@ -321,7 +323,11 @@ func diffDigests(key tsdb.Key, ours map[int64]diff.Digest, theirs *peerpb.Tenant
 		if own := ours[n]; own.Samples != theirs.Samples[i] || own.Sum != theirs.Sums[i] {
 			d.minutes = append(d.minutes, n)
 			if theirs.Samples[i] >= own.Samples {
-				d.shortfalls = append(d.shortfalls, shortfall{n, max(theirs.Samples[i]-own.Samples, 1)})
+				lack := shortfall{minute: n, samples: max(theirs.Samples[i]-own.Samples, 1)}
+				if len(theirs.Copies) > 0 {
+					lack.copies = theirs.Copies[i]
+				}
+				d.shortfalls = append(d.shortfalls, lack)
 			}
 			if theirs.Samples[i] <= own.Samples {
 				d.surplus = append(d.surplus, n)

@@ -94,3 +94,24 @@ func TestTheOldRingFetchesNothingThatWasWrittenAfterAMove(t *testing.T) {
 		require.Equal(t, want, b.samples(n4))
 	})
 }
+
+// A repair fetches whole minutes, so n4 also gets the late samples that its sources received on the new ring.
+func TestSamplesFetchedFromAnotherRouteAreNoDifference(t *testing.T) {
+	onMovedTenant(t, func(t *testing.T, b *testCluster, moved time.Time) {
+		n4, from := b.nodes[3], moved.Add(-30*time.Minute)
+		b.writeAll(from, "n4")
+		b.writeAll(from.Add(time.Minute), "n5")
+		b.moveTenant(moved)
+		b.writeAll(from.Add(20 * time.Second))
+		minute := minutesBetween(from.UnixMilli(), from.UnixMilli())
+		b.nodes[0].missed.Add(n4.Store, slices.Values(minute), ring.Period{Begin: from.UnixMilli(), End: from.UnixMilli()})
+		require.NoError(t, n4.healer.round(t.Context()))
+		require.Equal(t, 30, slices.Max(slices.Collect(maps.Values(b.samples(n4)))))
+
+		found := b.differences()
+		require.Equal(t, []string{"n5"}, slices.Collect(maps.Keys(found)))
+		for _, d := range found["n5"] {
+			require.Equal(t, from.Add(time.Minute).Truncate(time.Minute).UnixMilli(), d.From, "only the minute that n5 has missed")
+		}
+	})
+}

@@ -23,6 +23,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb/adopted"
 	"github.com/muster-metrics/muster/tsdb/diff"
 	"github.com/muster-metrics/muster/tsdb/pace"
+	"github.com/muster-metrics/muster/tsdb/vote"
 )
 
 // Data is this node's own store. It is implemented by *tsdb.DB.
@@ -185,6 +186,7 @@ func (s *Server) digestTenant(ctx context.Context, r *peerpb.DigestsRequest, dat
 		out.Samples, out.Sums = append(out.Samples, all[n].Samples), append(out.Sums, all[n].Sum)
 		if !out.OfChunks {
 			out.ValueSums = append(out.ValueSums, all[n].Values)
+			out.Copies = append(out.Copies, all[n].Copies)
 		}
 	}
 	return out, nil
@@ -217,7 +219,7 @@ func digest(ctx context.Context, data readable, key tsdb.Key, in diff.Minutes, s
 	if ofChunks {
 		return diff.ChunkDigestOf(ctx, diff.Series(ctx, q, in), in, inSlots)
 	}
-	return diff.DigestOf(ctx, diff.Series(ctx, q, in), in, inSlots)
+	return diff.DigestOf(ctx, diff.Series(vote.WithMarkedCopies(ctx), q, in), in, inSlots)
 }
 
 func slotsOf(s *peerpb.Slots) ring.SlotSet {

@@ -3,6 +3,7 @@ package repair
 import (
 	"context"
 	"errors"
+	"math"
 	"time"
 
 	"github.com/muster-metrics/muster/cluster/state"
@@ -47,8 +48,9 @@ func (h *Healer) Compare(ctx context.Context, p Period) (found []Difference, err
 		for _, other := range h.livePeers(st, h.cfg.Health()) { // a blocked member must cause an error
 			in := diff.NewMinutes(window)
 			_, err := h.compareWith(ctx, st, other, in, scope{written: periodOf(in), stableSlotsOnly: true}, func(c comparison, d difference) error {
-				for i, l := range d.shortfalls {
-					if i == 0 || d.shortfalls[i-1].minute != l.minute-1 {
+				shortfalls := certainShortfalls(st, d)
+				for i, l := range shortfalls {
+					if i == 0 || shortfalls[i-1].minute != l.minute-1 {
 						found = append(found, Difference{Tenant: d.key.Tenant, Other: other.node, From: l.minute * ms})
 					}
 					last := &found[len(found)-1]
@@ -65,6 +67,26 @@ func (h *Healer) Compare(ctx context.Context, p Period) (found []Difference, err
 		}
 	}
 	return found, errors.Join(errs...)
+}
+
+// certainShortfalls returns the shortfalls of d without the samples that this store may not be meant to have. A
+// repair fetches whole minutes of a slot, including what its source has received under another route of the
+// tenant. In minutes that several routes can have written to, only the other replica's own samples therefore count.
+func certainShortfalls(st *state.State, d difference) (certain []shortfall) {
+	lastShared := int64(math.MinInt64)
+	routes := routesOf(st, st.TenantWithData(d.key.Tenant), math.MinInt64)
+	for _, past := range routes[:max(len(routes)-1, 0)] {
+		lastShared = max(lastShared, diff.MinuteOf(past.newestSample))
+	}
+	for _, l := range d.shortfalls {
+		if l.minute <= lastShared {
+			l.samples -= min(l.samples, l.copies)
+		}
+		if l.samples > 0 {
+			certain = append(certain, l)
+		}
+	}
+	return certain
 }
 
 // describeValues returns one Difference for the minutes of d in which only values differ, if there are

@@ -319,7 +319,9 @@ type TenantDigest struct {
 	// Checksum of the final deletions whose samples the digests omit; 0 if there are none.
 	Deletions uint64 `protobuf:"fixed64,8,opt,name=deletions,proto3" json:"deletions,omitempty"`
 	// Marks a response without a digest, which shows that the member is making progress.
-	Keepalive     bool `protobuf:"varint,9,opt,name=keepalive,proto3" json:"keepalive,omitempty"`
+	Keepalive bool `protobuf:"varint,9,opt,name=keepalive,proto3" json:"keepalive,omitempty"`
+	// How many of the samples were fetched from other stores. Empty for digests of chunks, and from older releases.
+	Copies        []uint64 `protobuf:"varint,10,rep,packed,name=copies,proto3" json:"copies,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -417,6 +419,13 @@ func (x *TenantDigest) GetKeepalive() bool {
 	return false
 }
 
+func (x *TenantDigest) GetCopies() []uint64 {
+	if x != nil {
+		return x.Copies
+	}
+	return nil
+}
+
 var File_peerpb_repair_proto protoreflect.FileDescriptor
 
 const file_peerpb_repair_proto_rawDesc = "" +
@@ -443,7 +452,7 @@ const file_peerpb_repair_proto_rawDesc = "" +
 	"keepalives\"E\n" +
 	"\tTenantKey\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12 \n" +
-	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\x97\x02\n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\xaf\x02\n" +
 	"\fTenantDigest\x12\x18\n" +
 	"\aminutes\x18\x01 \x03(\x03R\aminutes\x12\x18\n" +
 	"\asamples\x18\x02 \x03(\x04R\asamples\x12\x12\n" +
@@ -454,7 +463,9 @@ const file_peerpb_repair_proto_rawDesc = "" +
 	"\n" +
 	"value_sums\x18\a \x03(\x06R\tvalueSums\x12\x1c\n" +
 	"\tdeletions\x18\b \x01(\x06R\tdeletions\x12\x1c\n" +
-	"\tkeepalive\x18\t \x01(\bR\tkeepalive2\x9c\x01\n" +
+	"\tkeepalive\x18\t \x01(\bR\tkeepalive\x12\x16\n" +
+	"\x06copies\x18\n" +
+	" \x03(\x04R\x06copies2\x9c\x01\n" +
 	"\x06Repair\x12G\n" +
 	"\x06Missed\x12\x1d.muster.peer.v1.MissedRequest\x1a\x1e.muster.peer.v1.MissedResponse\x12I\n" +
 	"\aDigests\x12\x1e.muster.peer.v1.DigestsRequest\x1a\x1c.muster.peer.v1.TenantDigest0\x01B/Z-github.com/muster-metrics/muster/proto/peerpbb\x06proto3"

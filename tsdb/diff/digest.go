@@ -21,6 +21,8 @@ type Digest struct {
 	// majority for a value. ChunkDigestOf does not set Values.
 	Values uint64
 	Tied   bool
+	// Copies counts the samples in chunks that are marked as a vote.Copy. ChunkDigestOf does not set it.
+	Copies uint64
 }
 
 // everySeries matches all series.
@@ -37,15 +39,23 @@ func Series(ctx context.Context, q storage.ChunkQuerier, in Minutes) storage.Chu
 // since the Unix epoch. It includes only the series whose label hash the given function accepts.
 func DigestOf(ctx context.Context, set storage.ChunkSeriesSet, in Minutes, chosen func(hash uint64) bool) (map[int64]Digest, error) {
 	var samples values
+	var isCopy []bool // by chunk
 	return sumSeries(ctx, set, in, chosen, func(all []Digest, hash uint64, series []chunks.Meta) error {
 		if err := samples.read(series, in); err != nil {
 			return err
+		}
+		isCopy = isCopy[:0]
+		for _, c := range series {
+			isCopy = append(isCopy, vote.MarkOf(c.Chunk.Bytes()) == vote.Copy)
 		}
 		for i, s := range samples.all {
 			d, sum := &all[MinuteOf(s.t)-in.first], hashOf(hash, s.t)
 			if i == 0 || samples.all[i-1].t != s.t {
 				d.Samples++
 				d.Sum += sum
+				if isCopy[s.chunk] {
+					d.Copies++
+				}
 			} else if samples.all[i-1].value == s.value {
 				continue
 			}
