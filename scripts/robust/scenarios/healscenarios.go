@@ -73,11 +73,14 @@ func one(fault testbed.Fault) func(context.Context, *healRun) error {
 
 // fail applies a fault to a node for the duration d, and waits until the node is ready again.
 func (h *healRun) fail(ctx context.Context, fault testbed.Fault, n *fleet.Node, d time.Duration) error {
-	h.Say("%s %s for %v", fault.Name, n.Name, d)
-	outage := fault.Do(h.Run, n)
-	if fault.Name != testbed.Pair.Name { // With only one link cut, both nodes still reach a quorum and must accept writes.
+	var outage *testbed.Outage
+	if fault.Name == testbed.Pair.Name {
+		n, outage = h.cutLink(ctx, n, h.SomeNode(n))
+	} else {
+		outage = fault.Do(h.Run, n)
 		h.excused = append(h.excused, outage)
 	}
+	h.Say("%s %s for %v", fault.Name, n.Name, d)
 	if err := fleet.Rest(ctx, d); err != nil {
 		return err
 	}
@@ -85,6 +88,20 @@ func (h *healRun) fail(ctx context.Context, fault testbed.Fault, n *fleet.Node, 
 	err := h.Return(ctx, outage)
 	h.Say("%s is ready, %v after the fault", n.Name, time.Since(ended).Round(100*time.Millisecond))
 	return err
+}
+
+// cutLink disconnects two nodes, and returns one that is not the leader. Both still reach a quorum and must accept
+// writes, except for a node that is cut off from the leader: it misses the changes of shards, and becomes stale.
+func (h *healRun) cutLink(ctx context.Context, n, peer *fleet.Node) (*fleet.Node, *testbed.Outage) {
+	leader := h.Fleet.Leader(ctx)
+	if n == leader {
+		n, peer = peer, n
+	}
+	outage := h.Cut([]*fleet.Node{n}, []*fleet.Node{peer}, true, true)
+	if peer == leader {
+		h.excused = append(h.excused, outage)
+	}
+	return n, outage
 }
 
 // killedWhileFilling kills a node three times while it fetches missed samples, and then kills
