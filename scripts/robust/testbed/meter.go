@@ -247,6 +247,9 @@ func (m *Meter) Phase(ctx context.Context, name string, do func(context.Context)
 	}
 	m.Assign(m.load.Answers())
 	now := m.Phases[len(m.Phases)-1]
+	if m.run.Profile {
+		m.saveLatencies(now)
+	}
 	m.run.Say("%s: %.0f samples/s, p50 %v, p99 %v, %d not 2xx", name, float64(now.Acked)/now.Took().Seconds(), now.Writes.Quantile(0.5).Round(100*time.Microsecond), now.P99(), len(now.Refused))
 	return nil
 }

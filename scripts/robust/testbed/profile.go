@@ -37,3 +37,21 @@ func (m *Meter) profile(ctx context.Context, phase string) (stop func()) {
 		work.Wait()
 	}
 }
+
+// saveLatencies saves the longest write of each second of a phase, to show which profiles are worth reading.
+func (m *Meter) saveLatencies(p Phase) {
+	longest := make([]time.Duration, p.Took()/time.Second+1)
+	for _, a := range p.Writes {
+		second := a.Due.Sub(p.Began) / time.Second
+		longest[second] = max(longest[second], a.Ended.Sub(a.Due))
+	}
+	var text []byte
+	for i, took := range longest {
+		at := p.Began.Add(time.Duration(i) * time.Second)
+		text = fmt.Appendf(text, "%s %d ms\n", at.UTC().Format(time.TimeOnly), took.Milliseconds())
+	}
+	name := fmt.Sprintf("latency-%s.txt", strings.ReplaceAll(p.Name, " ", "_"))
+	if err := os.WriteFile(filepath.Join(m.run.Dir, name), text, 0o600); err != nil {
+		m.run.Say("latencies of %s: %v", p.Name, err)
+	}
+}
