@@ -97,6 +97,12 @@ func TestAnUndeletedTenantIsWhole(t *testing.T) {
 		b.write(1, "a", batch("m", 50, now+1000)...)
 		all := fmt.Sprintf("sum(count_over_time(m[1h] @ %d))", now/1000+20)
 		b.query(0, "-t", "a", all)
+		// A series is counted on its first replica, which may store it after the write is acknowledged.
+		want := map[string]int{}
+		for _, s := range batch("m", 50, now) {
+			want[s.labels.String()] = 2
+		}
+		testkit.Eventually(t, "every replica has both writes", func() error { return b.checkThreeReplicas("a", want) })
 
 		var answer struct {
 			Series, Bytes int64
