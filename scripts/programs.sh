@@ -17,6 +17,8 @@ unpack() {
   for package in "$1"/*.deb; do
     dpkg-deb -x "$package" "$1" && rm "$package" || return
   done
+  # The documentation has examples in Go, which `./...` would match.
+  rm -rf "$1/usr/share/doc"
   # Debian's Alertmanager has no flag for the directory of its templates. Replace that path with one of the same
   # length, which leads to the directory that the launcher opens as descriptor 9.
   if [ "$1" = prometheus-alertmanager ]; then
