@@ -70,13 +70,27 @@ func (g *gcTuner) percentFor(live int64) int {
 type heap struct {
 	live        int64 // found in use by the last collection
 	objects     int64 // including garbage
+	goal        int64 // at which Go's next collection should end
 	collections uint64
 }
 
 func readHeap() heap {
-	s := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/objects:bytes"}, {Name: "/gc/cycles/total:gc-cycles"}}
+	s := []metrics.Sample{
+		{Name: "/gc/heap/live:bytes"},
+		{Name: "/memory/classes/heap/objects:bytes"},
+		{Name: "/gc/heap/goal:bytes"},
+		{Name: "/gc/cycles/total:gc-cycles"},
+	}
 	metrics.Read(s)
-	return heap{int64(s[0].Value.Uint64()), int64(s[1].Value.Uint64()), s[2].Value.Uint64()}
+	return heap{int64(s[0].Value.Uint64()), int64(s[1].Value.Uint64()), int64(s[2].Value.Uint64()), s[3].Value.Uint64()}
+}
+
+// earliestTrigger is the share of the way from the live heap to the goal at which Go may start a collection.
+const earliestTrigger = 0.7
+
+// isNearGoal reports whether Go may have started a collection.
+func (h heap) isNearGoal() bool {
+	return float64(h.objects-h.live) >= earliestTrigger*float64(h.goal-h.live)
 }
 
 // garbageMeter sums, for each second since the last collection, the square of the garbage's share of the live heap.
@@ -89,6 +103,7 @@ type garbageMeter struct {
 	collections uint64
 	elapsed     time.Duration
 	sum         float64
+	nearGoal    bool
 }
 
 // isDue adds one gcTunerInterval, and reports whether a collection is due.
@@ -96,6 +111,11 @@ func (m *garbageMeter) isDue(h heap) bool {
 	if h.collections != m.collections { // the objects may still include the garbage that this collection has found
 		*m = garbageMeter{collections: h.collections, elapsed: gcTunerInterval}
 		return false
+	}
+	// Let Go's own collection finish. A forced one would follow it at once, and delay writes for twice as long.
+	if h.isNearGoal() && !m.nearGoal {
+		m.nearGoal = true
+		m.elapsed = 0
 	}
 	share := float64(max(h.objects-h.live, 0)) / float64(max(h.live, minLiveBytes))
 	m.sum += share * share * gcTunerInterval.Seconds()

@@ -2,6 +2,7 @@ package memlimit
 
 import (
 	"context"
+	"math"
 	"runtime"
 	"runtime/metrics"
 	"testing"
@@ -61,7 +62,7 @@ func TestGarbageIsCollectedSoonerTheFasterItGrows(t *testing.T) {
 		100 * live: minCollectionPause,
 	} {
 		var m garbageMeter
-		h := heap{live: live, objects: live + perSecond, collections: 1}
+		h := heap{live: live, objects: live + perSecond, goal: math.MaxInt64, collections: 1}
 		elapsed := gcTunerInterval
 		for ; elapsed < time.Hour && !m.isDue(h); elapsed += gcTunerInterval {
 			h.objects += perSecond
@@ -70,6 +71,16 @@ func TestGarbageIsCollectedSoonerTheFasterItGrows(t *testing.T) {
 		h.collections++
 		require.False(t, m.isDue(h), "after a collection")
 	}
+}
+
+func TestNoCollectionIsForcedWhileGoMayRunItsOwn(t *testing.T) {
+	const live = 100 << 20
+	m := garbageMeter{collections: 1, elapsed: time.Minute}
+	h := heap{live: live, objects: live * 19 / 10, goal: 2 * live, collections: 1}
+	for range minCollectionPause/gcTunerInterval - 1 {
+		require.False(t, m.isDue(h))
+	}
+	require.True(t, m.isDue(h), "the allocations have stopped before Go started a collection")
 }
 
 var garbage []byte
