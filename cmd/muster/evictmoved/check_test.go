@@ -25,6 +25,7 @@ type fixture struct {
 	key     tsdb.Key
 	err     error   // error that the fake EvictMoved returns
 	calls   [][]int // the moved slots of each EvictMoved call
+	healths []*clusterpb.Health
 }
 
 func newFixture(t *testing.T) *fixture {
@@ -35,6 +36,7 @@ func newFixture(t *testing.T) *fixture {
 	f.evictor = New(Config{
 		Store: statetest.StoreID("n1"), State: f.State, Announced: func() uint64 { return f.State().Revision() },
 		Replayed: func() bool { return true }, Data: f, Log: slog.New(slog.DiscardHandler),
+		Health: func() []*clusterpb.Health { return f.healths },
 	})
 	return f
 }
@@ -132,4 +134,31 @@ func TestASlotThatHasReturnedIsNotEvicted(t *testing.T) {
 	require.Empty(t, f.evictions(time.Second))
 	f.MoveSlot(1, "n1")
 	require.Equal(t, [][]int{{2}}, f.evictions(time.Hour))
+}
+
+func TestAnEvictionWaitsForARunningBackfill(t *testing.T) {
+	member := func(silent time.Duration, r *clusterpb.Repair) *clusterpb.Health {
+		return &clusterpb.Health{LastContactMs: silent.Milliseconds(), Report: &clusterpb.Report{Node: "n2", Repair: r}}
+	}
+	running := member(0, &clusterpb.Repair{Backfill: true})
+	for name, c := range map[string]struct {
+		next  *clusterpb.Health
+		after time.Duration
+	}{
+		"it finishes":            {member(0, nil), 0},
+		"only a repair is left":  {member(0, &clusterpb.Repair{Minutes: 1}), 0},
+		"it is blocked":          {member(0, &clusterpb.Repair{Backfill: true, HeldUpBy: "low disk space"}), 0},
+		"its node dies":          {member(time.Hour, &clusterpb.Repair{Backfill: true}), 0},
+		"it outlasts the limits": {running, time.Minute},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			f.MoveSlot(1, "n2")
+			f.closeEpochs()
+			f.healths = []*clusterpb.Health{running}
+			require.Empty(t, f.evictions(9*time.Minute))
+			f.healths = []*clusterpb.Health{c.next}
+			require.Equal(t, [][]int{{1}}, f.evictions(c.after))
+		})
+	}
 }

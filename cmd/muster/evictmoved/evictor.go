@@ -6,8 +6,10 @@ import (
 	"errors"
 	"log/slog"
 	"maps"
+	"slices"
 	"time"
 
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -27,7 +29,8 @@ type Schedule struct {
 	// QuietTime is how long a tenant's slots must not have moved before an eviction. Slots move in
 	// many steps, and the series are evicted once, after the last step. Default 30s.
 	QuietTime time.Duration
-	// MaxDelay is the longest that an eviction is postponed while slots keep moving. Default 10m.
+	// MaxDelay is the longest that an eviction is postponed while slots keep moving or a backfill runs.
+	// Default 10m.
 	MaxDelay time.Duration
 }
 
@@ -55,9 +58,11 @@ type Config struct {
 	Announced func() uint64
 	// Replayed reports whether the tenants' WALs have been replayed.
 	Replayed func() bool
-	Data     Storage
-	Timing   timing.Timing
-	Log      *slog.Logger
+	// Health returns this node's view of the health of all members.
+	Health func() []*clusterpb.Health
+	Data   Storage
+	Timing timing.Timing
+	Log    *slog.Logger
 }
 
 // Evictor writes series whose slots have moved away to blocks and drops them from memory, one
@@ -107,12 +112,22 @@ func (e *Evictor) check(ctx context.Context, now time.Time) {
 		e.seenState, e.seenRevision = st, announced
 		e.observe(st, announced, now)
 	}
-	for _, key := range e.moves.due(now) {
+	for _, key := range e.moves.due(now, isBackfillRunning(e.cfg.Health())) {
 		if ctx.Err() != nil {
 			return
 		}
 		e.evict(ctx, key, now)
 	}
+}
+
+// isBackfillRunning reports whether any member is copying samples, and may thus read this node's heads. An eviction
+// waits for such a reader. Meanwhile it pauses the tenant's queries, and no repair on this node yields to writes.
+func isBackfillRunning(healths []*clusterpb.Health) bool {
+	timeout := health.ContactTimeout(healths...)
+	return slices.ContainsFunc(healths, func(h *clusterpb.Health) bool {
+		repair := h.GetReport().GetRepair()
+		return repair.GetBackfill() && repair.GetHeldUpBy() == "" && health.HeardWithin(h, timeout)
+	})
 }
 
 // observe records which tenants have slots that moved away from this store.
@@ -202,12 +217,13 @@ func (t *moveTracker) moved(key tsdb.Key, p movePosition, now time.Time) {
 }
 
 // due returns the tenants whose moved series should be evicted now.
-func (t *moveTracker) due(now time.Time) (keys []tsdb.Key) {
+func (t *moveTracker) due(now time.Time, backfillRuns bool) (keys []tsdb.Key) {
 	for key, m := range t.tenants {
 		if m.seen == m.evicted || now.Before(m.retryAt) {
 			continue
 		}
-		if now.Sub(m.latest) >= t.quietTime || now.Sub(m.first) >= t.maxDelay {
+		isQuiet := !backfillRuns && now.Sub(m.latest) >= t.quietTime
+		if isQuiet || now.Sub(m.first) >= t.maxDelay {
 			keys = append(keys, key)
 		}
 	}

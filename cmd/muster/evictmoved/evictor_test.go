@@ -16,7 +16,7 @@ func TestMovedSeriesAreEvictedWhenSlotsStopMoving(t *testing.T) {
 	m := moveTracker{quietTime: 30 * time.Second, maxDelay: 10 * time.Minute, tenants: map[tsdb.Key]*tenantMoves{}}
 	due := func(d time.Duration, want bool) {
 		t.Helper()
-		keys := m.due(at(d))
+		keys := m.due(at(d), false)
 		require.Equal(t, want, len(keys) == 1 && keys[0] == key, "after %v: %v", d, keys)
 	}
 	m.moved(key, movePosition{1, 1}, at(0))
