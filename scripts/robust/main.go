@@ -110,7 +110,7 @@ func main() {
 	flag.IntVar(&o.pace, "pace", 0, "growth: value of move_series_per_second; 0 uses the cluster's default")
 	flag.Float64Var(&o.cores, "cores", -1, "CPU quota of each node (needs root); 0 sets no quota; if negative, growth divides the cores evenly, overload sets 0.15 and storm sets no quota")
 	flag.DurationVar(&o.before, "before", 2*time.Minute, "growth, heal: duration of the baselines before and after the change")
-	flag.DurationVar(&o.watch, "watch", 10*time.Minute, "growth: how long to wait for the number of in-memory series to drop again; shortened if the run would exceed 20 minutes")
+	flag.DurationVar(&o.watch, "watch", 2*time.Minute, "growth: how long to wait for the number of in-memory series to drop again")
 	flag.BoolVar(&o.profile, "profile", false, "growth, large: keep CPU profiles of the nodes in --dir")
 	flag.StringVar(&o.keep, "dir", "", "directory for node data, logs and visualizations of non-linearizable histories")
 	flag.Parse()

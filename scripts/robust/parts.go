@@ -155,20 +155,14 @@ func partialFailures(ctx context.Context, o options) error {
 	return hosts.Rerun(ctx, "--only", "partial", "--dir", filepath.Join(o.keep, "hosts"))
 }
 
-// growthTime limits the duration of the growth measurement, excluding the final count of samples.
-const growthTime = 17 * time.Minute
-
 // growth runs the scenario in which one node joins and another is removed under write
 // load.
 func growth(ctx context.Context, o options) error {
-	began, left := time.Now(), len(o.sizes())
 	return o.onEachSize(ctx, "growth", func(ctx context.Context, r *testbed.Run) error {
-		until := time.Now().Add((growthTime - time.Since(began)) / time.Duration(left)) // Divide the remaining time evenly among the remaining cluster sizes.
-		left--
 		return scenarios.RunGrowth(ctx, r, scenarios.Growth{
 			Series: cmp.Or(o.series, 100_000), Tenants: 4, PerRequest: 2000,
 			Rate: o.rate, Share: o.share, Pace: o.pace, Cores: coresOf(o, r.Nodes),
-			Baseline: o.before, Pause: 10 * time.Second, Watch: o.watch, Until: until,
+			Baseline: o.before, Pause: 10 * time.Second, Watch: o.watch,
 		})
 	})
 }

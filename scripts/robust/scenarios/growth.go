@@ -39,12 +39,8 @@ type Growth struct {
 	// the time between the join and the removal.
 	Baseline, Pause time.Duration
 	// Watch is how long to wait, after the node removal, for the number of head series to drop back
-	// to at most maxHeadGrowth times its initial value. The write load is reduced to a tenth
-	// meanwhile.
+	// to at most maxHeadGrowth times its initial value. That time counts as part of the change.
 	Watch time.Duration
-	// Until, if not zero, is a deadline that cuts short the final wait for the number of head
-	// series to drop.
-	Until time.Time
 	// Cores is the CPU quota of each node. If it is 0, the nodes share the machine's cores.
 	Cores float64
 }
@@ -168,7 +164,7 @@ func (g *growthRun) busy(ctx context.Context) (busy, all time.Duration, err erro
 func (g *growthRun) change(ctx context.Context, rate float64) error {
 	pause := func(ctx context.Context) error { return fleet.Rest(ctx, g.Pause) }
 	stop := g.load.Open(ctx, rate, g.round)
-	defer func() { stop() }()
+	defer stop()
 	if err := pause(ctx); err != nil { // Let requests that queued up while calibrating the write rate finish.
 		return err
 	}
@@ -183,43 +179,52 @@ func (g *growthRun) change(ctx context.Context, rate float64) error {
 	if due := rate * before.Took().Seconds(); !g.Untimed && float64(before.Acked) < minAcknowledged*due-float64(2*g.PerRequest) {
 		return fmt.Errorf("the machine is too slow for this load: %.0f samples per second were due, but %.0f were acknowledged; stop other processes or lower the rate", rate, float64(before.Acked)/before.Took().Seconds())
 	}
-	leaver := g.Fleet.Nodes[0]
+	leaver, within := g.Fleet.Nodes[0], time.Duration(-1)
 	for _, p := range []struct {
 		name string
 		do   func(context.Context) error
-	}{{"join", g.join}, {"joined", pause}, {"remove", func(ctx context.Context) error { return g.remove(ctx, leaver) }}, {"after", baseline}} {
+	}{
+		{"join", g.join},
+		{"joined", pause},
+		{"remove", func(ctx context.Context) error { return g.remove(ctx, leaver) }},
+		{"evict", func(ctx context.Context) (err error) {
+			within, err = g.awaitEvictions(ctx, int64(maxHeadGrowth*float64(before.Series)))
+			return err
+		}},
+		{"after", baseline},
+	} {
 		if err := g.meter.Phase(ctx, p.name, p.do); err != nil {
 			return err
 		}
-	}
-	ended := time.Now().Add(-g.Baseline)
-	next := stop()
-	stop = g.load.Open(ctx, rate/10, next)
-	most, within := int64(maxHeadGrowth*float64(before.Series)), time.Duration(-1)
-	if err := g.meter.Phase(ctx, "watch", func(ctx context.Context) error {
-		for g.meter.Series(ctx) > most {
-			if late := !g.Until.IsZero() && time.Now().After(g.Until); late || time.Since(ended) >= g.Watch {
-				return nil
-			}
-			if err := fleet.Rest(ctx, time.Second); err != nil {
-				return err
-			}
-		}
-		within = time.Since(ended)
-		return nil
-	}); err != nil {
-		return err
 	}
 	stop()
 	g.meter.Assign(g.load.Answers())
 	return g.judge(leaver.Name, within)
 }
 
+// awaitEvictions returns how long it takes until the nodes have at most the given number of series in memory, or
+// a negative duration if they keep more. It then pauses, so that the last evictions do not raise the next baseline.
+func (g *growthRun) awaitEvictions(ctx context.Context, most int64) (time.Duration, error) {
+	began := time.Now()
+	for g.meter.Series(ctx) > most {
+		if time.Since(began) >= g.Watch {
+			return -1, nil
+		}
+		if err := fleet.Rest(ctx, seriesPoll); err != nil {
+			return -1, err
+		}
+	}
+	return time.Since(began), fleet.Rest(ctx, g.Pause)
+}
+
+// seriesPoll is long, because each scrape uses the nodes' CPUs.
+const seriesPoll = 2 * time.Second
+
 // judge prints the measurements and checks them against the limits.
 func (g *growthRun) judge(leaver string, within time.Duration) error {
 	all := g.meter.Phases
-	before, joined, after, last := all[0], all[2], all[4], all[5]
-	during := testbed.Sum("change", all[1], all[3])
+	before, joined, after := all[0], all[2], all[5]
+	during := testbed.Sum("change", all[1], all[3], all[4])
 	if err := g.Print(append(all, during)...); err != nil {
 		return err
 	}
@@ -237,7 +242,7 @@ func (g *growthRun) judge(leaver string, within time.Duration) error {
 	if within >= 0 {
 		reached = fmt.Sprintf("reached after %v", within.Round(time.Second))
 	}
-	g.RequireInTime(within >= 0, "series in memory afterwards: %d, at most %.3f times the baseline of %d: %s", last.Series, maxHeadGrowth, before.Series, reached)
+	g.RequireInTime(within >= 0, "series in memory afterwards: %d, at most %.3f times the baseline of %d: %s", after.Series, maxHeadGrowth, before.Series, reached)
 	return nil
 }
 
