@@ -112,7 +112,10 @@ func (e *Evictor) check(ctx context.Context, now time.Time) {
 		e.seenState, e.seenRevision = st, announced
 		e.observe(st, announced, now)
 	}
-	for _, key := range e.moves.due(now, isBackfillRunning(e.cfg.Health())) {
+	healths := e.cfg.Health()
+	own := health.Of(healths, st.Holder(e.self).GetName()).GetReport()
+	isShortOfMemory := own.GetMemoryShortage() != nil || len(own.GetThrottledTenants()) > 0
+	for _, key := range e.moves.due(now, isBackfillRunning(healths) && !isShortOfMemory) {
 		if ctx.Err() != nil {
 			return
 		}
@@ -216,13 +219,13 @@ func (t *moveTracker) moved(key tsdb.Key, p movePosition, now time.Time) {
 	m.seen, m.latest = p, now
 }
 
-// due returns the tenants whose moved series should be evicted now.
-func (t *moveTracker) due(now time.Time, backfillRuns bool) (keys []tsdb.Key) {
+// due returns the tenants whose moved series should be evicted now. While evictions are postponed, only maxDelay applies.
+func (t *moveTracker) due(now time.Time, postponed bool) (keys []tsdb.Key) {
 	for key, m := range t.tenants {
 		if m.seen == m.evicted || now.Before(m.retryAt) {
 			continue
 		}
-		isQuiet := !backfillRuns && now.Sub(m.latest) >= t.quietTime
+		isQuiet := !postponed && now.Sub(m.latest) >= t.quietTime
 		if isQuiet || now.Sub(m.first) >= t.maxDelay {
 			keys = append(keys, key)
 		}

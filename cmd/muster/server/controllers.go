@@ -18,7 +18,7 @@ func (n *Node) newControllers() {
 		State:     n.Cluster.State,
 		Announced: n.ingest.Announced,
 		Replayed:  n.Ready.replayed.Load,
-		Health:    n.Cluster.Health,
+		Health:    n.Cluster.ReportedHealth,
 		Data:      n.TSDB,
 		Timing:    n.cfg.Timing,
 		Log:       n.component("evictmoved"),
