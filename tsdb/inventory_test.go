@@ -60,8 +60,15 @@ func (d *dataDir) write(t testing.TB, db *DB, n int, age time.Duration) {
 const lateBy = 5*time.Minute + time.Millisecond
 
 // busyDataDir returns a stopped node with six hours in blocks, a checkpoint, and samples in several WAL
-// segments, WBL segments and head chunk files.
+// segments and WBL segments, and in a head chunk file.
 func busyDataDir(t testing.TB) *dataDir {
+	t.Helper()
+	return busyDataDirWith(t, 100)
+}
+
+// busyDataDirWith writes the given number of late samples before each restart. If they fill no chunk,
+// each restart keeps the head chunk files, so there are several.
+func busyDataDirWith(t testing.TB, late int) *dataDir {
 	t.Helper()
 	d := newDataDir(t)
 	db := reopenDB(t, d.config())
@@ -74,7 +81,7 @@ func busyDataDir(t testing.TB) *dataDir {
 	db.retainAll(t.Context())
 	for range 3 {
 		d.write(t, db, 400, 0)
-		d.write(t, db, 100, lateBy)
+		d.write(t, db, late, lateBy)
 		closeDB(t, db)
 		db = reopenDB(t, d.config())
 	}
@@ -119,14 +126,16 @@ func (d *dataDir) requireLossesInGaps(t testing.TB, db *DB) (lost int) {
 
 const noGap = -1
 
-// deletions lists files to delete from the directory that busyDataDir builds. In each entry,
-// the from and to fields give the time range that must then be reported as lost, in hours after the
-// test's start time. The end of the range is not checked if it is 0.
-var deletions = []struct {
+type fileDeletion struct {
 	pattern  string
 	i        int
 	from, to int64
-}{
+}
+
+// deletions lists files to delete from the directory that busyDataDir builds. In each entry,
+// the from and to fields give the time range that must then be reported as lost, in hours after the
+// test's start time. The end of the range is not checked if it is 0.
+var deletions = []fileDeletion{
 	{"wal", 0, 6, 0},
 	{"wal/0*", 0, 6, 0},
 	{"wal/0*", 2, 6, 0},
@@ -139,8 +148,6 @@ var deletions = []struct {
 	{"wbl/0*", -1, 7, 0},
 	{"chunks_head", 0, noGap, 0},
 	{"chunks_head/0*", 0, noGap, 0},
-	{"chunks_head/0*", 1, noGap, 0},
-	{"chunks_head/0*", -1, noGap, 0},
 	{"0*", 0, 5, 6},
 	{"0*/meta.json", 0, 5, 6},
 	{"archive/*", 2, 2, 3},
@@ -155,8 +162,23 @@ var deletions = []struct {
 
 func TestADeletedFileBecomesAGap(t *testing.T) {
 	testkit.Long(t)
-	template, hour := busyDataDir(t), time.Hour.Milliseconds()
-	for _, c := range deletions {
+	checkDeletions(t, busyDataDir(t), deletions)
+}
+
+func TestOneOfSeveralHeadChunkFilesIsDeleted(t *testing.T) {
+	testkit.Long(t)
+	checkDeletions(t, busyDataDirWith(t, 5), []fileDeletion{
+		{"chunks_head/0*", 0, noGap, 0},
+		{"chunks_head/0*", 1, noGap, 0},
+		{"chunks_head/0*", -1, noGap, 0},
+	})
+}
+
+// checkDeletions deletes each file from a copy of the template, while the node is stopped and while it runs.
+func checkDeletions(t *testing.T, template *dataDir, cases []fileDeletion) {
+	t.Helper()
+	hour := time.Hour.Milliseconds()
+	for _, c := range cases {
 		for _, state := range []string{"stopped", "running"} {
 			t.Run(fmt.Sprint(state, " ", strings.ReplaceAll(c.pattern, "/", " "), " ", c.i), func(t *testing.T) {
 				d := template.clone(t)
@@ -386,4 +408,21 @@ func TestAGapThatCouldNotBeSavedIsSavedLater(t *testing.T) {
 	db.retainAll(t.Context())
 	closeDB(t, db)
 	require.Equal(t, 1, d.requireLossesInGaps(t, reopenDB(t, d.config())))
+}
+
+// A repair fetches only the samples that a store does not return. The head's chunk files may still have the late
+// samples of a lost block, but a crash discards these files.
+func TestSamplesThatOutliveTheirBlockSurviveACrash(t *testing.T) {
+	d := newDataDir(t)
+	db := reopenDB(t, d.config())
+	d.write(t, db, 1, 0)
+	d.write(t, db, 5, lateBy)
+	require.NoError(t, cutLateOnly(t, engineOf(t, db)))
+	d.write(t, db, 1, 2*lateBy)
+	closeDB(t, db)
+	d.remove(t, "0*", 0)
+	db = reopenDB(t, d.config())
+	require.NotEmpty(t, db.Status(acme).Gaps)
+	crashed := reopenDB(t, d.clone(t).config())
+	require.Equal(t, held(t, db, acme), held(t, crashed, acme))
 }
