@@ -30,13 +30,10 @@ import (
 //     block. If the WBL has samples, the compaction first creates a file for them.
 //   - The files keep out-of-order chunks of series that checkpointAll has removed from the WAL. The next
 //     process may reuse their references, and the process after that adds the chunks to the new series.
-//
-// The TSDB also loads out-of-order chunks that are already in a block, and no longer in the WBL. If that block
-// is lost, a repair finds nothing missing, and the next crash removes this store's only copy.
 func dropOldChunks(dir string, closed, logged bool) error {
 	path := filepath.Join(dir, chunksName)
 	orphaned := torn.OrphanedChunks.IsSet(dir)
-	if !orphaned && (closed || !logged) && !hasLateChunks(path) {
+	if !orphaned && (closed && logged || !logged && !hasLateChunks(path)) {
 		return nil
 	}
 	if err := durable.RemoveDir(path); err != nil {
@@ -46,6 +43,13 @@ func dropOldChunks(dir string, closed, logged bool) error {
 		return torn.OrphanedChunks.Clear(dir)
 	}
 	return nil
+}
+
+// mayReviveLateSamples reports whether the TSDB in dir may load out-of-order chunks that are already in a block, and
+// no longer in the WBL. If that block is lost, a repair finds nothing missing, and the next crash removes this
+// store's only copy.
+func mayReviveLateSamples(dir string) bool {
+	return exists(filepath.Join(dir, wblName)) && hasLateChunks(filepath.Join(dir, chunksName))
 }
 
 var errFound = errors.New("found")

@@ -426,3 +426,18 @@ func TestSamplesThatOutliveTheirBlockSurviveACrash(t *testing.T) {
 	crashed := reopenDB(t, d.clone(t).config())
 	require.Equal(t, held(t, db, acme), held(t, crashed, acme))
 }
+
+func TestLateChunksAreSalvagedAfterALostWBLSegment(t *testing.T) {
+	d := newDataDir(t)
+	db := reopenDB(t, d.config())
+	d.write(t, db, 1, 0)
+	d.write(t, db, 100, lateBy) // three full chunks
+	closeDB(t, db)
+	db = reopenDB(t, d.config())
+	d.write(t, db, 1, lateBy)
+	closeDB(t, db)
+	d.remove(t, "wbl/0*", 0)
+	db = reopenDB(t, d.config())
+	require.NotEmpty(t, db.Status(acme).Gaps)
+	require.Greater(t, len(held(t, db, acme)[`{__name__="up"}`]), 96)
+}

@@ -176,6 +176,10 @@ func (t *tenant) open(s Settings, closed bool) (e *engine, err error) {
 			return nil, err
 		}
 	}
+	// Have the chunk files rebuilt as after a crash, unless the salvage below needs their samples.
+	if closed && !lostLogs && mayReviveLateSamples(t.dir) {
+		closed = false
+	}
 	if e, err = t.openRepaired(s, closed); err != nil {
 		return nil, err
 	}
