@@ -14,12 +14,12 @@ const (
 	yieldingTime = 2 * time.Millisecond
 	// A sleep that ends lateWakeup after its time has waited for a CPU. Go's timers have a resolution of a millisecond.
 	lateWakeup = 1500 * time.Microsecond
-	// promptWakeups in a row show an idle CPU. Fewer often fall between two writes.
+	// promptWakeups in a row show an idle CPU. A shorter run of them often fits between two writes.
 	promptWakeups = 5
 	// Each pause may wait meanYield, divided by the number of CPUs, for an idle CPU. A background task thus
 	// gets about 2% of a saturated node's CPU time.
 	meanYield = 50 * yieldingTime
-	// Later pauses may use the time that is left over, up to maxYield. That outlasts a garbage collection, during
+	// Later pauses may use the unused waiting time, up to maxYield. That outlasts a garbage collection, during
 	// which a small node has no time to spare.
 	maxYield = time.Second
 )
@@ -30,8 +30,8 @@ type Throttle struct {
 	// that frees memory or that writes wait for.
 	Yields bool
 
-	since    time.Time     // start of the current work period
-	patience time.Duration // how long the next pause may wait for an idle CPU
+	since      time.Time     // start of the current work period
+	waitBudget time.Duration // how long the next pause may wait for an idle CPU
 }
 
 // hurrying counts the callers of Hurry. It is global, like the CPUs that they compete for.
@@ -60,7 +60,7 @@ func (t *Throttle) wait(sleep func(time.Duration)) {
 		return
 	}
 	t.since = time.Time{}
-	t.patience = min(t.patience+meanYield/time.Duration(runtime.GOMAXPROCS(0)), maxYield)
+	t.waitBudget = min(t.waitBudget+meanYield/time.Duration(runtime.GOMAXPROCS(0)), maxYield)
 	if isLate(sleep, min(worked, workTime)) && yields {
 		t.awaitIdleCPU(sleep)
 	}
@@ -68,14 +68,14 @@ func (t *Throttle) wait(sleep func(time.Duration)) {
 
 // awaitIdleCPU uses the delay of timers as the measure of load, because it also shows CPU quotas and other processes.
 func (t *Throttle) awaitIdleCPU(sleep func(time.Duration)) {
-	end := time.Now().Add(t.patience)
+	end := time.Now().Add(t.waitBudget)
 	for prompt := 0; prompt < promptWakeups && time.Now().Before(end) && !IsHurrying(); {
 		prompt++
 		if isLate(sleep, yieldingTime) {
 			prompt = 0
 		}
 	}
-	t.patience = max(time.Until(end), 0)
+	t.waitBudget = max(time.Until(end), 0)
 }
 
 // isLate sleeps, and reports whether it then had to wait for a CPU.

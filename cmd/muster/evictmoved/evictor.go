@@ -124,7 +124,7 @@ func (e *Evictor) check(ctx context.Context, now time.Time) {
 }
 
 // isBackfillRunning reports whether any member is copying samples, and may thus read this node's heads. An eviction
-// waits for such a reader. Meanwhile it pauses the tenant's queries, and no repair on this node yields to writes.
+// waits for such a reader. Meanwhile, the tenant's queries are paused, and no repair on this node yields to writes.
 func isBackfillRunning(healths []*clusterpb.Health) bool {
 	timeout := health.ContactTimeout(healths...)
 	return slices.ContainsFunc(healths, func(h *clusterpb.Health) bool {

@@ -70,7 +70,7 @@ func (g *gcTuner) percentFor(live int64) int {
 type heap struct {
 	live        int64 // found in use by the last collection
 	objects     int64 // including garbage
-	goal        int64 // at which Go's next collection should end
+	goal        int64 // heap size at which Go's next collection should end
 	collections uint64
 }
 
@@ -103,7 +103,7 @@ type garbageMeter struct {
 	collections uint64
 	elapsed     time.Duration
 	sum         float64
-	nearGoal    bool
+	nearGoal    bool // whether the heap has come near its goal since the last collection
 }
 
 // isDue adds one gcTunerInterval, and reports whether a collection is due.
