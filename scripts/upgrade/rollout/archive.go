@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"time"
@@ -40,6 +41,9 @@ func SaveArchive(ctx context.Context, binary, archive string) error {
 	cli := cliOf(binary, n)
 	e, err := createObjects(ctx, n, dir, n.Name)
 	if err != nil {
+		return err
+	}
+	if err := createNewerObjects(ctx, n, dir); err != nil {
 		return err
 	}
 	now := time.Now()
@@ -79,7 +83,17 @@ func SaveArchive(ctx context.Context, binary, archive string) error {
 	if err := e.recordAnswers(ctx, cli, end); err != nil {
 		return err
 	}
+	newer, err := cli.record(ctx, [][]string{{"tenant", "token", "list", "team-b"}})
+	if err != nil {
+		return err
+	}
+	e.Answers = append(e.Answers, newer...)
 	f.Stop()
+	return pack(archive, dir, n, e)
+}
+
+// pack writes the archive of a stopped node's data directory, which is in dir, and of its inventory.
+func pack(archive, dir string, n *fleet.Node, e *Inventory) error {
 	if err := expire(filepath.Join(n.Dir, "pki"), n.Name); err != nil {
 		return fmt.Errorf("expire the node certificate: %w", err)
 	}
@@ -96,6 +110,42 @@ func SaveArchive(ctx context.Context, binary, archive string) error {
 		}
 	}
 	return tar("--owner=0", "--group=0", "-czf", archive, "-C", dir, inventoryFile, n.Name)
+}
+
+// seriesRetentionFile keeps the test samples for as long as an archive is in use. Its last rule makes the leader record a step.
+const seriesRetentionFile = `- {match: '{__name__="kept"}', keep: 100y}
+- {keep: 30d}
+`
+
+// createNewerObjects creates objects that need cluster version 9: a series_retention, the setting keep_split_label, and
+// a named token that has been used and rotated. createObjects omits them, because it runs with every release.
+func createNewerObjects(ctx context.Context, n *fleet.Node, dir string) error {
+	file := filepath.Join(dir, "keep.yaml")
+	if err := os.WriteFile(file, []byte(seriesRetentionFile), 0o600); err != nil {
+		return err
+	}
+	var named struct{ Token string }
+	if err := n.CLIJSON(ctx, &named, "tenant", "token", "create", "team-b", "--name", "dashboard", "--also", "team-a"); err != nil {
+		return err
+	}
+	for _, words := range [][]string{
+		{"tenant", "token", "rotate", "team-b", "dashboard"},
+		{"tenant", "set", "team-b", "--series-retention", file},
+		{"settings", "set", "split_tenant_label=team", "keep_split_label=true"},
+	} {
+		if _, err := n.CLI(ctx, words...); err != nil {
+			return err
+		}
+	}
+	header := map[string]string{"Authorization": "Bearer " + named.Token}
+	response, err := fleet.Ask(ctx, http.DefaultClient, http.MethodGet, n.QueryURL("kept", time.Now()), header, nil)
+	if err != nil {
+		return err
+	}
+	if response.Status != http.StatusOK {
+		return fmt.Errorf("query with the named token: %d %s", response.Status, response.Body)
+	}
+	return nil
 }
 
 // changesPerSnapshot is enough Raft log entries to make a node take a snapshot.

@@ -80,6 +80,17 @@ var documentedSince = map[string][]string{
 		"bucket take-over --dry-run", "settings set query_cache=false --dry-run",
 		"tenant delete doc-t --now",
 	},
+	"799e947": {
+		"tenant create doc-k", "tenant set doc-k --series-retention DIR/keep.yaml --dry-run", "tenant set doc-k --series-retention DIR/keep.yaml",
+		"tenant set doc-k --series-retention DIR/rules.yaml", "tenant show doc-k", "tenant metrics doc-k", "tenant metrics doc-k --unused 30d",
+		"tenant token create doc-k --name sender", "tenant token rotate doc-k sender", "tenant token rotate doc-k nobody",
+		"tenant token list doc-k", "tenant token revoke doc-k MADE --dry-run",
+		"tenant export doc-k DIR/export", "rules apply --tenant doc-k DIR/rules.yaml",
+		"rules backfill --tenant doc-k --start now-10m --end now-5m --dry-run", "rules backfill --tenant doc-k",
+		"bucket losses", "bucket withdraw-loss 01ARZ3NDEKTSV4RRFFQ69G5FAV --dry-run", "settings set keep_split_label=true --dry-run",
+		"snapshot save DIR/k.snapshot", "snapshot restore DIR/k.snapshot --keep-tokens --dry-run",
+		"tenant delete doc-k --now",
+	},
 }
 
 // transientFields matches the output fields that are present only if there is something to report.
@@ -99,7 +110,8 @@ func runDocumented(ctx context.Context, cli CLI, release, dir string) ([]Answer,
 		return nil, err
 	}
 	defer os.RemoveAll(dir)
-	for name, text := range map[string]string{"tenants.yaml": tenantsFile, "hashrings.json": hashringsFile, "rules.yaml": ruleFile} {
+	files := map[string]string{"tenants.yaml": tenantsFile, "hashrings.json": hashringsFile, "rules.yaml": ruleFile, "keep.yaml": seriesRetentionFile}
+	for name, text := range files {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			return nil, err
 		}
