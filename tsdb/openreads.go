@@ -13,7 +13,6 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunks"
-	"github.com/prometheus/prometheus/util/annotations"
 
 	"github.com/muster-metrics/muster/tsdb/pace"
 )
@@ -224,16 +223,6 @@ func (q *headQuerier) read(f func()) error {
 		f()
 	}
 	return q.ended
-}
-
-func (q *headQuerier) LabelValues(ctx context.Context, name string, hints *storage.LabelHints, ms ...*labels.Matcher) (found []string, notes annotations.Annotations, err error) {
-	ended := q.read(func() { found, notes, err = q.ChunkQuerier.LabelValues(ctx, name, hints, ms...) })
-	return found, notes, errors.Join(ended, err)
-}
-
-func (q *headQuerier) LabelNames(ctx context.Context, hints *storage.LabelHints, ms ...*labels.Matcher) (found []string, notes annotations.Annotations, err error) {
-	ended := q.read(func() { found, notes, err = q.ChunkQuerier.LabelNames(ctx, hints, ms...) })
-	return found, notes, errors.Join(ended, err)
 }
 
 func (q *headQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.ChunkSeriesSet {

@@ -42,7 +42,7 @@ func (q *headQuerier) selectStored(ctx context.Context, sorted bool, hints *stor
 	head, mint, maxt, indexes := q.db.Head(), max(q.mint, hints.Start), min(q.maxt, hints.End), 1
 	part, inOrder := q.ChunkQuerier.(inOrderPart)
 	switch deleted, err := head.Tombstones(); {
-	case (wantsStored(hints) || hints.Func == "series") && head.MinOOOTime() <= maxt && mint <= head.MaxOOOTime():
+	case (wantsStored(hints) || hints.Func == "series") && hasLateSamples(head, mint, maxt):
 		indexes = 2
 	case inOrder && mint > head.MaxTime(): // backfills compare future windows
 		return storage.EmptyChunkSeriesSet()

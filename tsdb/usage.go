@@ -137,7 +137,8 @@ func (e *engine) cardinality(ctx context.Context, part Part, limit int) (*census
 		return nil, err
 	}
 	defer ix.Close()
-	since, counted := e.creations.recent(e.cfg.Now()), census.New(ix, limit)
+	since := e.creations.recent(e.cfg.Now())
+	counted := census.New(labelIndex(head), limit)
 	builder := labels.NewScratchBuilder(0)
 	var metas []chunks.Meta
 	var throttle pace.Throttle

@@ -69,3 +69,17 @@ func TestAGapCoversTheLateSamplesWrittenInIt(t *testing.T) {
 		require.Contains(t, b.members[0].query("a", "m", "time", then).requireIncomplete(t), "missing n2, n3")
 	})
 }
+
+// Only the other members have the late series, and the querying node has nothing of that time.
+func TestLookupsFindLateSamplesBeforeTheHeadsOfOtherMembers(t *testing.T) {
+	b := newTestCluster(t, 3, 3)
+	key := b.AddTenant("a")
+	b.write(key, labels.FromStrings("__name__", "up"), sample{ms(0), 1})
+	for _, m := range b.members[1:] {
+		m.write(key, labels.FromStrings("__name__", "m", "site", "edge"), sample{ms(20 * time.Hour), 1})
+	}
+	then := fmt.Sprintf("start=%d&end=%d", ms(21*time.Hour)/1000, ms(19*time.Hour)/1000)
+	api := b.members[0].api.Tenant("a")
+	require.JSONEq(t, `["__name__","site"]`, ask(t, api, "labels", then).requireComplete(t))
+	require.JSONEq(t, `["edge"]`, ask(t, api, "label/site/values", then+"&match[]=m").requireComplete(t))
+}
