@@ -54,9 +54,11 @@ type tenantAudit struct {
 	blocks    []catalogue.Block // part of listed
 	metas     map[ulid.ULID]catalogue.Meta
 
-	expected   map[ulid.ULID]catalogue.Block // the blocks that were known before the listing
-	faulty     map[ulid.ULID]bool            // the missing and damaged blocks
-	inputs     map[catalogue.Input]bool      // caches intactInputs
+	expected   map[ulid.ULID]catalogue.Block   // the blocks that were known before the listing
+	faulty     map[ulid.ULID]bool              // the missing and damaged blocks
+	inputs     map[catalogue.Input]bool        // caches intactInputs
+	reimported map[ulid.ULID][]catalogue.Block // the result of findRepeatedImports
+	used       []catalogue.Block               // the imported blocks that end a loss in this listing
 	leftBehind []catalogue.LeftBehind
 	emptied    []catalogue.Block
 }

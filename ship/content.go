@@ -12,15 +12,19 @@ import (
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/pace"
+	"github.com/muster-metrics/muster/tsdb/vote"
 )
 
-// fingerprintOf returns catalogue.Content.Fingerprint of the block in dir. It calls progress for each series.
-func fingerprintOf(ctx context.Context, dir string, progress func()) (sum uint64, _ error) {
+// hashSamples sets c.Fingerprint for the block in dir, and c.Values if it is imported. It calls progress for each series.
+func hashSamples(ctx context.Context, c *catalogue.Content, dir string, imported bool, progress func()) error {
 	block, err := blockdir.Open(dir)
 	if err != nil {
-		return 0, err
+		return err
 	}
 	defer block.Close()
+	c.Fingerprint = 0
+	c.Values = 0
+	var hasher vote.Hasher
 	var throttle pace.Throttle
 	var metas chunks.Iterator
 	var samples chunkenc.Iterator
@@ -31,15 +35,19 @@ func fingerprintOf(ctx context.Context, dir string, progress func()) (sum uint64
 		series := labels.StableHash(all.At().Labels())
 		for metas = all.At().Iterator(metas); metas.Next(); {
 			samples = metas.At().Chunk.Iterator(samples)
-			for samples.Next() != chunkenc.ValNone {
-				sum += hashSample(series, samples.AtT())
+			for kind := samples.Next(); kind != chunkenc.ValNone; kind = samples.Next() {
+				hash := hashSample(series, samples.AtT())
+				c.Fingerprint += hash
+				if imported {
+					c.Values += hashSample(hash, int64(hasher.At(samples, kind)))
+				}
 			}
 		}
 		if err := metas.Err(); err != nil {
-			return 0, err
+			return err
 		}
 	}
-	return sum, cmp.Or(ctx.Err(), all.Err())
+	return cmp.Or(ctx.Err(), all.Err())
 }
 
 // hashSample is part of the bucket's format. It uses the constants of SplitMix64.
@@ -71,7 +79,7 @@ func (s *Shipper) contentOfUpload(ctx context.Context, dir string, j job, of bui
 		c.Again = c.Again || in.Lost || (in.AlsoIn != "" && !in.Shipped)
 	}
 	c.Inputs = catalogue.JoinInputs(c.Inputs)
-	c.Fingerprint, err = fingerprintOf(ctx, dir, func() { s.progress.Add(1) })
+	err = hashSamples(ctx, &c, dir, false, func() { s.progress.Add(1) })
 	return c, err
 }
 
@@ -105,8 +113,9 @@ func (t *tenantRewriter) describeOutput(ctx context.Context, m *Meta, dir string
 		block.Content = from // a catalogue of release 0.7.0 lacks it
 		blocks = append(blocks, block)
 		samples += in.meta.Stats.NumSamples
-		allKnown = allKnown && from.Fingerprint != 0
+		allKnown = allKnown && from.Fingerprint != 0 && (from.Values != 0) == inputs[0].Imported
 		c.Fingerprint += from.Fingerprint
+		c.Values += from.Values
 		c.Filtered = max(c.Filtered, from.Filtered)
 		if own.IsCopy(from.FilteredBy) { // a copy may have begun before this instance
 			c.FilteredBy = from.FilteredBy
@@ -131,7 +140,7 @@ func (t *tenantRewriter) describeOutput(ctx context.Context, m *Meta, dir string
 		c.ErasedBy = t.of.Deletions.erasedBy(blocks...)
 	}
 	if shrunk || !allKnown {
-		c.Fingerprint, err = fingerprintOf(ctx, dir, func() {})
+		err = hashSamples(ctx, &c, dir, inputs[0].Imported, func() {})
 	}
 	m.Content = c
 	return err

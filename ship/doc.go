@@ -68,8 +68,9 @@
 //
 //   - Other blocks have exactly its sources, or all samples of the up to 128 local blocks from which it was built,
 //     except for samples that this cluster has deleted.
-//   - Other blocks have the same series and timestamps, according to a hash. For imports, and blocks of Thanos or of
-//     0.7.0, the same time range and number of samples must suffice.
+//   - Other blocks have the same series and timestamps, according to a hash. For uploads without a hash, as in blocks
+//     of Thanos or of 0.7.0, the same time range and number of samples must suffice. Imports also need the same values.
+//   - All its sources were imported, and have been imported again under the same keys (importproof.go).
 //   - The nodes had no gap in that time, and the samples that they have uploaded again or erased for deletions add up
 //     to at least its number. Deleted samples count once the nodes have erased them.
 //

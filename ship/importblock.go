@@ -165,16 +165,19 @@ func (b ImportBlock) Send(ctx context.Context, send func(io.Reader) error) (uint
 			continue
 		}
 		samples += part.Stats.NumSamples
-		if err := b.sendPart(part, key, send); err != nil {
+		if err := b.sendPart(ctx, part, key, send); err != nil {
 			return samples, err
 		}
 	}
 	return samples, nil
 }
 
-func (b ImportBlock) sendPart(out merge.Part, key string, send func(io.Reader) error) error {
+func (b ImportBlock) sendPart(ctx context.Context, out merge.Part, key string, send func(io.Reader) error) error {
 	m, err := metaOf(out.Block, b.ULID, b.target.Source().Labels, time.Time{})
 	if err != nil {
+		return err
+	}
+	if err := hashSamples(ctx, &m.Content, out.Dir, true, func() {}); err != nil {
 		return err
 	}
 	header, err := json.Marshal(importHeader{Target: b.target, Key: key, ExactNames: out.Form == exported.Marked, Form: out.Form, Meta: m})

@@ -102,8 +102,8 @@ func (im *Importer) For(number uint64, filtered []uint64) *Importer {
 }
 
 // Present maps the keys of a tenant's imported blocks to the time range of the block that now has their
-// samples. The range is [0, 0] if the import was undone, or if samples were lost to a deletion that is not among
-// the tenant's current ones. It may return ErrRelist.
+// samples. The range is [0, 0] if no intact block has them, the import was undone, or samples were lost to a deletion
+// that is not among the tenant's current ones. It may return ErrRelist.
 func (im *Importer) Present(ctx context.Context, c *catalogue.Catalogue, tenant string, current ...Deletion) (map[string][2]int64, error) {
 	found := map[string][2]int64{}
 	known, err := im.uploads.of(ctx, tenant, 0)
@@ -111,12 +111,12 @@ func (im *Importer) Present(ctx context.Context, c *catalogue.Catalogue, tenant 
 		return found, err
 	}
 	for id := range known.imported {
+		found[importKeyOf(id)] = [2]int64{}
 		if known.areUndone(id) || known.isRestorable(id, current) {
-			found[importKeyOf(id)] = [2]int64{}
 			delete(known.imported, id)
 		}
 	}
-	raw := slices.DeleteFunc(slices.Clone(c.Of(tenant)), func(b catalogue.Block) bool { return b.Resolution > 0 })
+	raw := slices.DeleteFunc(undamaged(c, tenant), func(b catalogue.Block) bool { return b.Resolution > 0 })
 	return found, im.eachImported(ctx, raw, c.Labels, func(m catalogue.Meta) {
 		for _, id := range m.SourceIDs {
 			if known.imported[id] {
@@ -124,6 +124,15 @@ func (im *Importer) Present(ctx context.Context, c *catalogue.Catalogue, tenant 
 			}
 		}
 	})
+}
+
+// undamaged returns a copy of a tenant's blocks without those that the catalogue reports as damaged.
+func undamaged(c *catalogue.Catalogue, tenant string) []catalogue.Block {
+	damaged := map[ulid.ULID]bool{}
+	for _, l := range c.LossesOf(tenant) {
+		damaged[l.ID] = true
+	}
+	return slices.DeleteFunc(slices.Clone(c.Of(tenant)), func(b catalogue.Block) bool { return damaged[b.ID] })
 }
 
 // Receive uploads the block in a stream from ImportBlock.Send, and returns its ID.
@@ -187,7 +196,7 @@ func (im *Importer) beforeMeta(ctx context.Context, target ImportTarget, m *Meta
 	return nil
 }
 
-// metaFor returns the block's meta.json. Only its times, statistics and file sizes come from the client.
+// metaFor returns the block's meta.json. Only its times, statistics, hashes and file sizes come from the client.
 func (h importHeader) metaFor(tenant string, now time.Time) (Meta, error) {
 	key, err := hex.DecodeString(h.Key)
 	if err != nil || len(key) != importKeyBytes || h.Target.Tenant != tenant || h.Meta.MinTime >= h.Meta.MaxTime {
@@ -201,6 +210,7 @@ func (h importHeader) metaFor(tenant string, now time.Time) (Meta, error) {
 	id = catalogue.WithForm(id, h.Form)
 	m := Meta{BlockMeta: h.Meta.BlockMeta, Thanos: Thanos{Labels: h.Target.Source().labelsFor(catalogue.FormOf(id)).Map(), Source: "receive", Files: h.Meta.Thanos.Files}}
 	m.ULID, m.Version, m.Compaction = id, 1, promtsdb.BlockMetaCompaction{Level: 1, Sources: []ulid.ULID{id}}
+	m.Content = catalogue.Content{Fingerprint: h.Meta.Content.Fingerprint, Values: h.Meta.Content.Values}
 	var names []string
 	for i := range max(len(m.Thanos.Files)-2, 1) {
 		segment := fmt.Sprintf("%06d", i+1)

@@ -89,6 +89,10 @@ func (i *Import) state() ImportState {
 
 // Imports returns a tenant's imports in the order of their numbers. It may return ErrRelist.
 func (im *Importer) Imports(ctx context.Context, c *catalogue.Catalogue, of ImportTarget) ([]*Import, error) {
+	return im.importsIn(ctx, c.Of(of.Tenant), of)
+}
+
+func (im *Importer) importsIn(ctx context.Context, blocks []catalogue.Block, of ImportTarget) ([]*Import, error) {
 	known, err := im.uploads.readRecords(ctx, of.Tenant, 0, func(name string) bool {
 		tag, _ := tagOf(name)
 		return tag == tagRun
@@ -107,7 +111,7 @@ func (im *Importer) Imports(ctx context.Context, c *catalogue.Catalogue, of Impo
 		}
 		byNumber[number].sources = append(byNumber[number].sources, id)
 	}
-	err = im.eachImported(ctx, c.Of(of.Tenant), c.Labels, func(m catalogue.Meta) {
+	err = im.eachImported(ctx, blocks, of.Labels, func(m catalogue.Meta) {
 		seen := map[*Import]bool{}
 		for _, id := range m.SourceIDs {
 			one := byNumber[known.run[id]]
@@ -126,7 +130,7 @@ func (im *Importer) Imports(ctx context.Context, c *catalogue.Catalogue, of Impo
 // Undoable maps the keys of a tenant's imported blocks to the number of their import, if that can still be undone. It
 // may return ErrRelist.
 func (im *Importer) Undoable(ctx context.Context, c *catalogue.Catalogue, of ImportTarget) (map[string]uint64, error) {
-	all, err := im.Imports(ctx, c, of)
+	all, err := im.importsIn(ctx, undamaged(c, of.Tenant), of)
 	numbers := map[string]uint64{}
 	for _, one := range all {
 		if one.State != ImportUndoable {

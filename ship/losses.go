@@ -3,6 +3,7 @@ package ship
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -34,11 +35,14 @@ func (a *tenantAudit) findLosses(ctx context.Context, uploads []catalogue.Block)
 		a.faulty[l.ID] = true
 	}
 	a.releaseOrphans(ctx, a.hasInputsOf)
+	a.reimported = a.findRepeatedImports(ctx, found)
+	a.used = slices.Concat(slices.Collect(maps.Values(a.reimported))...)
 	for _, l := range found {
 		was, known := former[l.ID]
 		l.NoticedMs = min(cmp.Or(was.NoticedMs, a.listed.ListedMs), a.listed.ListedMs)
 		l.FinalMs = was.FinalMs
 		l.OnNodes = was.OnNodes
+		l.Used = was.Used
 		if !a.isWanted(&l.Block) {
 			l.ExpiredMs = cmp.Or(was.ExpiredMs, a.listed.ListedMs)
 			if !known || a.listed.ListedMs > l.ExpiredMs+expiredLossMs {
@@ -57,6 +61,7 @@ func (a *tenantAudit) findLosses(ctx context.Context, uploads []catalogue.Block)
 		}
 		losses = append(losses, l)
 	}
+	a.noteUsedImports(losses)
 	slices.SortFunc(losses, func(x, y catalogue.Loss) int { return cmp.Or(cmp.Compare(x.MinTime, y.MinTime), x.ID.Compare(y.ID)) })
 	return a.joinOldest(losses), ctx.Err()
 }

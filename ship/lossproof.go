@@ -120,10 +120,10 @@ func hasBlock(blocks []catalogue.Block, id ulid.ULID) bool {
 	return slices.ContainsFunc(blocks, func(b catalogue.Block) bool { return b.ID == id })
 }
 
-// blockSum holds the totals of some blocks. The fingerprint is 0 if a block has none.
+// blockSum holds the totals of some blocks. The fingerprint and the hash of the values are 0 if a block has none.
 type blockSum struct {
-	samples, digest, fingerprint uint64
-	span                         ring.Period
+	samples, digest, fingerprint, values uint64
+	span                                 ring.Period
 }
 
 func sumOf(blocks []catalogue.Block) blockSum {
@@ -132,10 +132,14 @@ func sumOf(blocks []catalogue.Block) blockSum {
 		sum.samples += b.Samples
 		sum.digest += b.Digest
 		sum.fingerprint += b.Fingerprint
+		sum.values += b.Values
 		sum.span = ring.Period{Begin: min(sum.span.Begin, b.MinTime), End: max(sum.span.End, b.MaxTime-1)}
 	}
 	if slices.ContainsFunc(blocks, func(b catalogue.Block) bool { return b.Fingerprint == 0 }) {
 		sum.fingerprint = 0
+	}
+	if slices.ContainsFunc(blocks, func(b catalogue.Block) bool { return b.Values == 0 }) {
+		sum.values = 0
 	}
 	return sum
 }
@@ -145,10 +149,16 @@ func (s blockSum) isComparable(l *catalogue.Loss) bool {
 	return s.fingerprint != 0 && l.Fingerprint != 0
 }
 
+// differsFrom reports whether a hash that both sides have is different.
+func (s blockSum) differsFrom(l *catalogue.Loss) bool {
+	hasValues := s.values != 0 && l.Values != 0
+	return (s.isComparable(l) && s.fingerprint != l.Fingerprint) || (hasValues && s.values != l.Values)
+}
+
 // equals reports whether the blocks have exactly the samples of a loss.
 func (s blockSum) equals(l *catalogue.Loss) bool {
 	if s.isComparable(l) {
-		return s.samples == l.Samples && s.fingerprint == l.Fingerprint
+		return s.samples == l.Samples && !s.differsFrom(l)
 	}
 	return s.samples > 0 && s.samples == l.Samples && s.span == l.Period()
 }
@@ -184,16 +194,13 @@ func isNewSince(b *catalogue.Block, l *catalogue.Loss) bool {
 	return !b.Compacted && b.FirstMs > l.LastMs && b.UploadedMs >= l.NoticedMs-reuploadMarginMs
 }
 
-// isImportedAgain reports whether later imports have the samples of a missing block.
-func (a *tenantAudit) isImportedAgain(l *catalogue.Loss) bool {
-	counted := a.disjoint(l, func(b *catalogue.Block) bool { return b.Imported && !b.Marked && isNewSince(b, l) })
-	afterNotice := slices.ContainsFunc(counted, func(b catalogue.Block) bool { return b.UploadedMs >= l.NoticedMs })
-	return l.Damage == "" && afterNotice && sumOf(counted).equals(l)
+func liesWithin(b *catalogue.Block, l *catalogue.Loss) bool {
+	return l.MinTime <= b.MinTime && b.MaxTime <= l.MaxTime
 }
 
 // isUploadedAgain reports whether other uploads have the samples of a lost block that are not deleted.
 func (a *tenantAudit) isUploadedAgain(l *catalogue.Loss) bool {
-	isWithin := func(b *catalogue.Block) bool { return l.MinTime <= b.MinTime && b.MaxTime <= l.MaxTime }
+	isWithin := func(b *catalogue.Block) bool { return liesWithin(b, l) }
 	isTwin := func(b *catalogue.Block) bool { return b.Fingerprint == l.Fingerprint }
 	for _, keep := range []func(*catalogue.Block) bool{isTwin, isWithin} {
 		sum := sumOf(a.disjoint(l, func(b *catalogue.Block) bool { return !b.Imported && !b.Marked && keep(b) }))

@@ -47,6 +47,8 @@ type bucket struct {
 	log  *journal
 	// failing is a part of the names of the objects that cannot be read, or nil.
 	failing atomic.Pointer[string]
+	// omitsContent removes the fingerprint from new blocks, like the imports of release 0.8.0.
+	omitsContent atomic.Bool
 
 	mu      sync.Mutex
 	written []*block
@@ -72,6 +74,9 @@ func (b connection) Upload(ctx context.Context, name string, r io.Reader, _ ...o
 		b.recordCatalogue()
 	case path.Base(name) == "meta.json":
 		assert.NoError(b.log.t, b.record(data))
+		if b.omitsContent.Load() {
+			data = bytes.Replace(data, []byte(`"muster_content"`), []byte(`"unknown"`), 1)
+		}
 	case path.Base(name) == "deletion-mark.json":
 		b.log.detail("%s: marked %s", b.name, path.Dir(name))
 	}

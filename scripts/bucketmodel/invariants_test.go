@@ -100,8 +100,8 @@ func (w *world) endFaults() {
 		again := v.from.samples(func(b *block) bool { return !b.isRewritten() && b.written.After(v.at) })
 		present := v.from.samples(v.from.hasUnmarked)
 		isUploadedAgain := len(w.lacking(nil, v.samples)) > 0 && len(w.lacking(again, v.samples)) == 0 && len(w.lacking(present, v.samples)) == 0
-		w.observe(uploadedAgain, isUploadedAgain)
-		if !isUploadedAgain {
+		w.observe(uploadedAgain, isUploadedAgain && !v.imported)
+		if !isUploadedAgain || v.imported {
 			w.putBack(v)
 		}
 	}

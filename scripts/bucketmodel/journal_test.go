@@ -20,6 +20,7 @@ const (
 	expired          effect = "a step of series_retention is erased in the bucket"
 	revived          effect = "a corrected series_retention brings samples back"
 	imported         effect = "an import adds samples to a result"
+	importedAgain    effect = "a repeated import ends a loss"
 	undone           effect = "an undo removes samples from a result"
 	lossReported     effect = "a listing reports a loss"
 	incomplete       effect = "a result without an uploaded sample is incomplete"

@@ -7,7 +7,7 @@ import (
 )
 
 // pinned holds histories that have found a fault. They depend on the random choices within the steps, but not on the
-// weights. make mutations needs the first three.
+// weights. make mutations needs the first four.
 var pinned = []struct {
 	name  string
 	seed  uint64
@@ -16,6 +16,7 @@ var pinned = []struct {
 	{"an upload before a take-over", 1, "backlog,days,move"},
 	{"a compaction around a loss", 56, "backlog,backlog,minutes,days,days,vanish,vanish,disk,days,upload"},
 	{"a deletion and a partial second upload", 7, "backlog,delete,days,disk,minutes,expire"},
+	{"imports of equal size and time", 1, "twins,twins,twins,twins,days"},
 	{"a backup from before a loss and a take-over", 342, "backlog,vanish,return,restore,import,vanish,switch,restore"},
 	{"a newer catalogue of a predecessor", 349, "backlog,switch,move,upload,vanish,import,upload,switch,upload,return"},
 	{"a newer catalogue of a copy in the former bucket", 1410, "backlog,copy,switch,days,minutes,vanish,copy,backlog,upload,delete,expire"},

@@ -9,13 +9,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/oklog/ulid/v2"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/tsdb"
-	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
 // step is a kind of event. The nodes compact, erase, sweep and upload again by themselves while time passes.
@@ -40,6 +38,7 @@ var steps = []step{
 	{"keep", 2, true, (*world).keepSeries, []effect{expired}},
 	{"typo", 1, true, (*world).mistypeList, []effect{revived}},
 	{"import", 2, true, (*world).importBlocks, []effect{imported}},
+	{"twins", 1, true, (*world).loseTwins, []effect{importedAgain}},
 	{"undo", 1, true, (*world).undoImport, []effect{undone}},
 	{"errors", 1, true, (*world).failReads, []effect{readFailed}},
 	{"disk", 1, true, (*world).loseLocalBlock, []effect{localLoss}},
@@ -117,6 +116,8 @@ type vanished struct {
 	from  *bucket
 	at    time.Time
 	files map[string][]byte
+	// imported is true if the block's import may have been repeated. It returns nevertheless when the faults end.
+	imported bool
 }
 
 func (w *world) vanish() {
@@ -131,7 +132,7 @@ func (w *world) removeBlock(from *bucket, b *block) {
 	w.detail("%s: vanished %v", from.name, b)
 	files := from.filesOf(b)
 	from.remove(files)
-	w.vanished = append(w.vanished, vanished{b, from, time.Now(), files})
+	w.vanished = append(w.vanished, vanished{block: b, from: from, at: time.Now(), files: files})
 	w.changed = time.Now()
 }
 
@@ -212,55 +213,6 @@ func (w *world) mistypeList() {
 	})
 	isHidden = false
 	w.observe(revived, len(w.queryAll(w.primary).samples) > during)
-}
-
-// importRun is a successful import.
-type importRun struct {
-	Number  uint64 `json:"import"`
-	samples sampleSet
-}
-
-func (w *world) importBlocks() {
-	dir := w.newDir()
-	run := importRun{samples: sampleSet{}}
-	for range 1 + w.random.IntN(3) {
-		samples := w.newSamples()
-		run.samples.add(samples)
-		id := ulid.Make()
-		_, err := blockdir.Write(filepath.Join(dir, id.String()), id, func(dir string) (promtsdb.BlockMeta, error) { return writeBlock(dir, samples) })
-		require.NoError(w.t, err)
-	}
-	out, err := w.command("bucket", "import", "-t", tenant, "--no-wait", dir)
-	if err != nil {
-		return
-	}
-	require.NoError(w.t, json.Unmarshal(out, &run))
-	w.imports = append(w.imports, run)
-	w.observe(imported, w.isVisible(run))
-}
-
-func (w *world) isVisible(run importRun) bool {
-	return w.queryAll(w.primary).samples[run.samples.sorted()[0]]
-}
-
-func (w *world) undoImport() {
-	if len(w.imports) == 0 {
-		w.importBlocks()
-	}
-	if len(w.imports) == 0 {
-		return
-	}
-	chosen := pick(w, w.imports...)
-	wasVisible := w.isVisible(chosen)
-	if _, err := w.command("bucket", "undo-import", "-t", tenant, fmt.Sprint(chosen.Number)); err != nil {
-		return
-	}
-	for _, run := range w.imports {
-		if run.Number == chosen.Number { // each bucket and each restored control state may use the number
-			w.removals = append(w.removals, func(s sample) bool { return run.samples[s] })
-		}
-	}
-	w.observe(undone, wasVisible && !w.isVisible(chosen))
 }
 
 // failReads makes the reads of some objects fail for minutes, which may follow an upload or a start.

@@ -147,6 +147,10 @@ func TestTheBucketModelNeedsEachProof(t *testing.T) {
 			"ship/lossproof.go", "return matchesDigest(outer, []catalogue.Block{*b}) ||",
 			"return outer.Sources >= b.Sources ||",
 		},
+		"an import of equal size ends a loss": {
+			"ship/importproof.go", "if len(a.reimported[l.ID]) > 0 {",
+			"if len(a.intact(l, func(b *catalogue.Block) bool { return b.Imported && b.Samples == l.Samples })) > 0 {",
+		},
 		"a final deletion turns off the count": {
 			"ship/lossproof.go", "if sum.equals(l) {",
 			"if sum.equals(l) || (sum.samples > 0 && DeletionsOf(a.tenant).LastFinal() != 0 && a.State.ExpiredBefore(a.tenant, l.NoticedMs) <= l.MinTime) {",

@@ -104,6 +104,8 @@ type Loss struct {
 	FinalMs   int64 `json:"final_ms,omitzero"`
 	// OnNodes is true if no listing from FinalMs on has found that the members lacked samples of the block's time.
 	OnNodes bool `json:"on_nodes,omitzero"`
+	// Used lists the imported blocks of its time that have ended other losses.
+	Used []ulid.ULID `json:"used,omitempty"`
 }
 
 // IsAccepted reports whether an operator has accepted the loss, and has not withdrawn it.

@@ -6,11 +6,13 @@ import (
 	"time"
 )
 
-// Content holds the facts about a block's samples that its writer records in meta.json. They are absent from imports,
-// and from the blocks of Thanos and of releases up to 0.7.0.
+// Content holds the facts about a block's samples that its writer records in meta.json. They are absent from the
+// blocks of Thanos and of releases up to 0.7.0, and from the imports of 0.8.0.
 type Content struct {
 	// Fingerprint is the sum of a hash of each sample's series and timestamp.
 	Fingerprint uint64 `json:"fingerprint,string,omitzero"`
+	// Values is like Fingerprint, but also covers each sample's value. Only imported blocks have it.
+	Values uint64 `json:"values,string,omitzero"`
 	// Filtered is the revision up to which the block has no samples of final deletions.
 	Filtered uint64 `json:"filtered,omitzero"`
 	// Again is true if the nodes have uploaded the samples because of a loss, or of a change of the bucket.

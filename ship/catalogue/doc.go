@@ -30,6 +30,7 @@
 //   - fingerprint, filtered, again, also_in: from muster_content in meta.json: a hash of all series and timestamps,
 //     the revision of the last applied deletion, whether the upload is repeated, and the IDs of other buckets that
 //     had all its samples, except for the listed bucket
+//   - values: also from muster_content, for imported blocks: a hash of all series, timestamps and values
 //   - inputs: also from muster_content: hashes of the local blocks from which the samples come, if there are at most
 //     128; a hash is odd if the block has all their samples
 //   - erased_by, filtered_by: also from muster_content: hashes of the deletions that uploads and rewrites have

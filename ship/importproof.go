@@ -1,0 +1,151 @@
+package ship
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/oklog/ulid/v2"
+
+	"github.com/muster-metrics/muster/ship/catalogue"
+)
+
+// An import ends a loss if it repeats the lost block's imports, which the keys in the sources' IDs show, or if it has the
+// lost block's fingerprint. A block that has ended one loss ends no other by its fingerprint.
+
+// findRepeatedImports returns the losses whose sources were all imported again, each with the blocks that have them now.
+func (a *tenantAudit) findRepeatedImports(ctx context.Context, losses []catalogue.Loss) map[ulid.ULID][]catalogue.Block {
+	repeated := map[ulid.ULID][]catalogue.Block{}
+	var known *recordedBlocks
+	for i := range losses {
+		l := &losses[i]
+		candidates := a.intact(l, func(b *catalogue.Block) bool { return a.mayRepeat(b, l) })
+		if len(candidates) == 0 || a.inventory.Uploads == nil {
+			continue
+		}
+		if known == nil {
+			records, err := a.inventory.Uploads.of(ctx, l.Tenant, 0)
+			if err != nil { // the next listing reads them again
+				return nil
+			}
+			known = &records
+		}
+		if blocks := a.repeatsOf(ctx, l, candidates, known); len(blocks) > 0 {
+			repeated[l.ID] = blocks
+		}
+	}
+	return repeated
+}
+
+// mayRepeat reports whether the catalogue's entries allow that b has a repeated import of a source of l.
+func (a *tenantAudit) mayRepeat(b *catalogue.Block, l *catalogue.Loss) bool {
+	switch {
+	case !l.Imported, !b.Imported, !b.IsLive(), a.isErasedByCopy(b):
+		return false
+	case l.Compacted:
+		return b.Stream == l.Stream && (b.Compacted || liesWithin(b, l))
+	}
+	return b.Compacted || importKeyOf(b.ID) == importKeyOf(l.ID)
+}
+
+// repeatsOf returns the candidates that replace a lost block, or nil if any of its sources was not imported again.
+func (a *tenantAudit) repeatsOf(ctx context.Context, l *catalogue.Loss, candidates []catalogue.Block, known *recordedBlocks) []catalogue.Block {
+	deletions := DeletionsOf(a.tenant)
+	holders := map[ulid.ULID]catalogue.Block{}
+	byKey := map[string]ulid.ULID{}
+	for i := range candidates {
+		m, err := a.sourcesOf(ctx, &candidates[i])
+		if err != nil { // the next listing reads it again
+			return nil
+		}
+		for _, id := range m.SourceIDs {
+			holders[id] = candidates[i]
+			if known.imported[id] && !known.areUndone(id) && !known.isRestorable(id, deletions) {
+				byKey[importKeyOf(id)] = id
+			}
+		}
+	}
+	sources := known.sourcesOfLost(&l.Block, func(id ulid.ULID) bool {
+		_, isHeld := holders[id]
+		return !isHeld && !byKey[importKeyOf(id)].IsZero()
+	})
+	var blocks []catalogue.Block
+	isFiltered := false
+	mayBeLarger := l.Compacted
+	for _, id := range sources {
+		again := byKey[importKeyOf(id)]
+		if !hasBlock(blocks, holders[again].ID) {
+			blocks = append(blocks, holders[again])
+		}
+		isFiltered = isFiltered || len(known.lost[again]) > 0
+		mayBeLarger = mayBeLarger || len(known.lost[id]) > 0 || holders[again].Compacted
+	}
+	// A key names the original block, but its files may have changed, for example by a tombstone.
+	sum := sumOf(blocks)
+	isEqual := sum.samples == l.Samples && !sum.differsFrom(l)
+	if isFiltered || isEqual || (mayBeLarger && sum.samples > l.Samples) {
+		return blocks
+	}
+	return nil
+}
+
+// sourcesOfLost returns the sources of an imported block without meta.json if they all match keep, and otherwise nil.
+// The catalogue has only the digest of a compacted block's sources, and the range of their creation times.
+func (r recordedBlocks) sourcesOfLost(b *catalogue.Block, keep func(ulid.ULID) bool) []ulid.ULID {
+	if !b.Compacted {
+		return slices.DeleteFunc([]ulid.ULID{b.ID}, func(id ulid.ULID) bool { return !keep(id) })
+	}
+	var all []ulid.ULID
+	newest := map[string]ulid.ULID{} // the records also list the attempts that failed
+	for _, id := range sortedIDs(slices.Collect(maps.Keys(r.imported))) {
+		if ms := int64(id.Time()); b.FirstMs <= ms && ms <= b.LastMs && keep(id) {
+			all = append(all, id)
+			newest[importKeyOf(id)] = id
+		}
+	}
+	for _, sources := range [][]ulid.ULID{all, slices.Collect(maps.Values(newest))} {
+		if catalogue.DigestOf(sources) == b.Digest {
+			return sources
+		}
+	}
+	return nil
+}
+
+// isImportedAgain reports whether later imports have the samples of a lost block.
+func (a *tenantAudit) isImportedAgain(l *catalogue.Loss) bool {
+	if len(a.reimported[l.ID]) > 0 {
+		return true
+	}
+	isNew := func(b *catalogue.Block) bool {
+		isUsed := hasBlock(a.used, b.ID) || slices.Contains(l.Used, b.ID)
+		return b.Imported && !b.Marked && !isUsed && isNewSince(b, l) && liesWithin(b, l)
+	}
+	all := a.intact(l, isNew)
+	choices := [][]catalogue.Block{all, a.disjoint(l, isNew)}
+	for i := range all {
+		choices = append(choices, all[i:i+1])
+	}
+	for _, blocks := range choices {
+		sum := sumOf(blocks)
+		afterNotice := slices.ContainsFunc(blocks, func(b catalogue.Block) bool { return b.UploadedMs >= l.NoticedMs })
+		if afterNotice && sum.isComparable(l) && sum.equals(l) {
+			a.used = append(a.used, blocks...)
+			return true
+		}
+	}
+	return false
+}
+
+// noteUsedImports updates Loss.Used of the losses that remain.
+func (a *tenantAudit) noteUsedImports(losses []catalogue.Loss) {
+	for i := range losses {
+		l := &losses[i]
+		used := a.intact(l, func(b *catalogue.Block) bool {
+			return !b.Compacted && (hasBlock(a.used, b.ID) || slices.Contains(l.Used, b.ID))
+		})
+		l.Used = nil
+		for _, b := range used {
+			l.Used = append(l.Used, b.ID)
+		}
+	}
+}
