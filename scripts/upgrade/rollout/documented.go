@@ -85,7 +85,7 @@ var documentedSince = map[string][]string{
 		"tenant set doc-k --series-retention DIR/rules.yaml", "tenant show doc-k", "tenant metrics doc-k", "tenant metrics doc-k --unused 30d",
 		"tenant token create doc-k --name sender", "tenant token rotate doc-k sender", "tenant token rotate doc-k nobody",
 		"tenant token list doc-k", "tenant token revoke doc-k MADE --dry-run",
-		"tenant export doc-k DIR/export", "rules apply --tenant doc-k DIR/rules.yaml",
+		"tenant export team-a DIR/export --start now-2h", "rules apply --tenant doc-k DIR/rules.yaml",
 		"rules backfill --tenant doc-k --start now-10m --end now-5m --dry-run", "rules backfill --tenant doc-k",
 		"bucket losses", "bucket withdraw-loss 01ARZ3NDEKTSV4RRFFQ69G5FAV --dry-run", "settings set keep_split_label=true --dry-run",
 		"snapshot save DIR/k.snapshot", "snapshot restore DIR/k.snapshot --keep-tokens --dry-run",
