@@ -47,10 +47,13 @@ image: $(ARCHITECTURES:%=linux-%) ## build container images for amd64 and arm64 
 demo: build ## run three nodes with live samples on this machine; DURATION=60s stops after that time
 	@$(BUILD)/muster demo $(if $(DURATION),--duration $(DURATION))
 
+# .ci/run passes a directory, in which test records its results so that test-all can leave out the same tests.
+TEST_RECORD :=
+
 .PHONY: test test-short
 test-short: test
 test: ## run the fast tests and a few cluster stories; needs only Go
-	$(TEST) -short -timeout 30m ./...
+	$(TEST) $(TEST_RECORD:%=--record=%) -short -timeout 30m ./...
 
 INTEGRATION = env PATH="$(CURDIR)/$(BUILD)/bin:$$PATH" MUSTER_BINARY=$(CURDIR)/$(BUILD)/muster $(TEST) -count=1 -tags integration -timeout 80m
 # This slow test finds races, so test-race runs it instead of test-all.
@@ -61,8 +64,8 @@ programs:
 	@scripts/programs.sh $(BUILD) prometheus promtool prometheus-alertmanager haproxy nginx chromium minio rclone openssl
 
 .PHONY: test-all
-test-all: build programs ## run the slower tests, with real processes and senders, a browser, the deb and the last release; installs its dependencies
-	$(INTEGRATION) -skip $(MAINTENANCE) ./...
+test-all: build programs ## also run the slower tests, with real processes and senders, a browser, the deb and the last release; installs its dependencies
+	$(INTEGRATION) $(TEST_RECORD:%=--complete=%) -skip $(MAINTENANCE) ./...
 	$(TEST) -tags gcs -run Provider ./ship/bucket
 
 .PHONY: test-race

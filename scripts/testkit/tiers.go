@@ -24,12 +24,17 @@ func Long(t testing.TB) {
 	}
 }
 
-// Story keeps a cluster test in make test, although its fixtures call Long. make test-all does not repeat it.
+// Story keeps a cluster test in make test, although its fixtures call Long.
 func Story(t testing.TB) {
 	t.Helper()
 	stories.Store(t.Name(), true)
-	if Integration && !Full && !testing.Short() {
-		t.Skip("runs in make test")
+}
+
+// RequireIntegration fails a test that was built without the tag integration.
+func RequireIntegration(t testing.TB, reason string) {
+	t.Helper()
+	if !Integration {
+		t.Fatal(reason)
 	}
 }
 

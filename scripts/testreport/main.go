@@ -1,15 +1,24 @@
 // Testreport runs `go test` with its arguments. It prints each package's duration, the output of the tests that
 // failed, the tests that lacked a prerequisite, and the slowest tests.
+//
+// Two flags of its own let make test and make test-all, the two stages, share their work:
+//
+//	--record=DIR    saves the results of the first stage in DIR
+//	--complete=DIR  leaves out the tests that the first stage has run in full, and then fails if a test ran in neither
+//
+// The files are:
+//
+//	report.go    prints the events of go test
+//	record.go    saves and loads results
+//	complete.go  chooses the tests of the second stage, and checks that it has run them
+//	packages.go  lists the packages and their tests
+//	variable.go  finds the tests that can behave differently in the second stage
 package main
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"os"
 	"os/exec"
 	"slices"
@@ -17,107 +26,54 @@ import (
 )
 
 func main() {
-	if err := run(os.Args[1:]); err != nil {
+	if err := run(os.Args[1:], os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, "go test:", err)
 		os.Exit(1)
 	}
 }
 
-func run(args []string) error {
+func run(args []string, w io.Writer) error {
+	for i, arg := range args {
+		others := slices.Concat(args[:i], args[i+1:])
+		switch name, value, _ := strings.Cut(arg, "="); name {
+		case "--record":
+			return runAndRecord(value, others, w)
+		case "--complete":
+			return complete(value, others, w)
+		case execFlag:
+			return execTestBinary(value, others)
+		}
+	}
+	_, err := goTest(args, w)
+	return err
+}
+
+// goTest runs `go test`, and prints its report. It also returns the results if tests have failed.
+func goTest(args []string, w io.Writer) (results, error) {
 	cmd := exec.CommandContext(context.Background(), "go", append([]string{"test", "-json"}, args...)...) //nolint:gosec // the caller chooses the arguments
 	cmd.Stderr = os.Stderr
 	events, err := cmd.StdoutPipe()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if err := cmd.Start(); err != nil {
-		return err
+		return nil, err
 	}
-	if err := report(events, os.Stdout); err != nil {
-		return err
+	all, err := report(events, w)
+	if err != nil {
+		return nil, err
 	}
-	return cmd.Wait()
+	return all, cmd.Wait()
 }
 
-// An event is a line of `go test -json`. Test is empty for the events of a whole package.
-type event struct {
-	Action, Package, Test, Output string
-	Elapsed                       float64
-}
-
-func report(events io.Reader, w io.Writer) error {
-	outputs := map[string]map[string][]string{} // by package and test, until the test passes
-	var timed []event
-	for decoder := json.NewDecoder(events); ; {
-		var e event
-		if err := decoder.Decode(&e); errors.Is(err, io.EOF) {
-			printSlowest(w, timed)
-			return nil
-		} else if err != nil {
-			return err
-		}
-		if outputs[e.Package] == nil {
-			outputs[e.Package] = map[string][]string{}
-		}
-		e.print(w, outputs[e.Package])
-		if e.Test != "" && e.Elapsed > slowSeconds {
-			timed = append(timed, e)
-		}
+// output runs a program, and returns its standard output.
+func output(program string, args ...string) ([]byte, error) {
+	cmd := exec.CommandContext(context.Background(), program, args...)
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("%s %s: %w: %s", program, args[0], err, strings.TrimSpace(stderr.String()))
 	}
-}
-
-func (e event) print(w io.Writer, outputs map[string][]string) {
-	switch {
-	case e.Action == "build-output":
-		fmt.Fprint(w, e.Output)
-	case e.Action == "output":
-		outputs[e.Test] = append(outputs[e.Test], e.Output)
-	case e.Action == "fail" && e.Test == "": // after a panic or a timeout, the running tests have no result
-		for _, test := range slices.Backward(slices.Sorted(maps.Keys(outputs))) {
-			fmt.Fprint(w, strings.Join(outputs[test], ""))
-		}
-	case e.Action == "fail":
-		fmt.Fprint(w, strings.Join(outputs[e.Test], ""))
-	case e.Action == "pass" && e.Test == "":
-		fmt.Fprintf(w, "ok  \t%s\t%.1fs\n", e.Package, e.Elapsed)
-	case e.Action == "skip" && e.Test != "":
-		e.printSkip(w, lastMessage(outputs[e.Test]))
-	}
-	if e.Action == "pass" || e.Action == "fail" || e.Action == "skip" {
-		delete(outputs, e.Test)
-	}
-}
-
-// printSkip prints a skipped test, unless another tier runs it. The texts come from scripts/testkit.
-func (e event) printSkip(w io.Writer, reason string) {
-	switch {
-	case strings.Contains(reason, "runs in make "):
-	case strings.Contains(reason, "this test needs "):
-		fmt.Fprintf(w, "not run\t%s\t%s\t%s\n", e.Package, e.Test, reason)
-	default:
-		fmt.Fprintf(w, "skip\t%s\t%s\t%s\n", e.Package, e.Test, reason)
-	}
-}
-
-// The report lists at most maxSlowest tests that took more than slowSeconds.
-const (
-	maxSlowest  = 30
-	slowSeconds = 1
-)
-
-// printSlowest also lists subtests, because a test's duration excludes its parallel subtests.
-func printSlowest(w io.Writer, tests []event) {
-	slices.SortStableFunc(tests, func(a, b event) int { return cmp.Compare(b.Elapsed, a.Elapsed) })
-	for _, e := range tests[:min(len(tests), maxSlowest)] {
-		fmt.Fprintf(w, "slow\t%s\t%s\t%.1fs\n", e.Package, e.Test, e.Elapsed)
-	}
-}
-
-func lastMessage(lines []string) string {
-	for _, line := range slices.Backward(lines) {
-		if line = strings.TrimSpace(line); !strings.HasPrefix(line, "--- ") && !strings.HasPrefix(line, "=== ") {
-			return line
-		}
-	}
-	return ""
+	return out, nil
 }

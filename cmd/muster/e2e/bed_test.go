@@ -67,7 +67,9 @@ func newBed(t *testing.T, nodes, factor int, change ...func(*server.Config)) *be
 // slottedBed is like newBed with a custom number of slots.
 func slottedBed(t *testing.T, nodes, factor, slots int, change ...func(*server.Config)) *bed {
 	t.Helper()
-	require.True(t, nodes == 1 || testkit.WorldOf(t) != nil || testkit.Integration, "several nodes need inBubble or the build tag integration")
+	if nodes > 1 && testkit.WorldOf(t) == nil {
+		testkit.RequireIntegration(t, "several nodes need inBubble or the build tag integration")
+	}
 	b := emptyBed(t, nodes, change...)
 	b.form(factor, slots)
 	if nodes > 1 { // spread even the tests' small tenants over all nodes; see shardedBed
