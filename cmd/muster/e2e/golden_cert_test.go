@@ -7,11 +7,14 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // TestCertAndTokenCommands compares the output of the cert and token commands, including errors,
 // with golden files.
 func TestCertAndTokenCommands(t *testing.T) {
+	testkit.Story(t)
 	inBubble(t, func(t *testing.T) {
 		b := newBed(t, 1, 1)
 		b.cli(0, "tenant", "create", "team-a")

@@ -12,6 +12,7 @@ import (
 // TestDrainAndRemoveCommands drains and removes nodes, including the cases in which that is
 // refused.
 func TestDrainAndRemoveCommands(t *testing.T) {
+	testkit.Story(t)
 	inBubble(t, func(t *testing.T) {
 		b := newBed(t, 4, 3)
 		testkit.Eventually(b.t, "n1 leads", func() error {

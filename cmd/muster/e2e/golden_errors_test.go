@@ -199,6 +199,7 @@ func (b *bed) files(t *testing.T) {
 // TestUsageErrors checks usage errors, and the errors of all commands when there is no server or no
 // cluster.
 func TestUsageErrors(t *testing.T) {
+	testkit.Story(t)
 	t.Parallel() // this test uses the real clock, because `muster server` handles signals
 	b := emptyBed(t, 1)
 	b.files(t)
@@ -212,6 +213,7 @@ func TestUsageErrors(t *testing.T) {
 
 // TestRefusals checks the errors for requests that are invalid, conflicting or not permitted.
 func TestRefusals(t *testing.T) {
+	testkit.Story(t)
 	inBubble(t, func(t *testing.T) {
 		b := newBed(t, 1, 1)
 		b.files(t)
@@ -248,6 +250,7 @@ func TestRefusals(t *testing.T) {
 
 // TestErrorsWithoutLeader checks the errors of all commands after one of two voters has stopped.
 func TestErrorsWithoutLeader(t *testing.T) {
+	testkit.Story(t)
 	inBubble(t, func(t *testing.T) {
 		b := newBed(t, 2, 2)
 		b.files(t)

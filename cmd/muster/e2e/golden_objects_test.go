@@ -7,11 +7,14 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // TestObjectCommands compares the output of the commands that manage tenants and other objects,
 // including errors, with golden files.
 func TestObjectCommands(t *testing.T) {
+	testkit.Story(t)
 	t.Parallel() // this test uses the real clock, because it needs a real Unix socket for cluster events to record the calling user
 	b := newBed(t, 1, 1)
 	write := func(name, text string) {
@@ -150,6 +153,7 @@ func TestObjectCommands(t *testing.T) {
 }
 
 func TestCommandsWithoutServer(t *testing.T) {
+	testkit.Story(t)
 	inBubble(t, func(t *testing.T) {
 		b := emptyBed(t, 1)
 		b.story(t, "noserver", 0, "cluster status", "tenant list -o json", "bogus", "cluster bogus", "cluster status --bogus", "completion ksh", "version")

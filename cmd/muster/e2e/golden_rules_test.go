@@ -62,6 +62,7 @@ func TestRulesCommands(t *testing.T) {
 }
 
 func TestRuleOptionsOfATenant(t *testing.T) {
+	testkit.Story(t)
 	inBubble(t, func(t *testing.T) {
 		b := slottedBed(t, 1, 1, fewSlots)
 		b.cli(0, wordsOf("settings set tenant_defaults.rules.external_labels=region=eu tenant_defaults.rules.external_url=https://example.org")...)

@@ -7,10 +7,13 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // TestSnapshotCommands saves, inspects and restores a snapshot.
 func TestSnapshotCommands(t *testing.T) {
+	testkit.Story(t)
 	inBubble(t, func(t *testing.T) {
 		b := newBed(t, 1, 1)
 		file := filepath.Join(b.dir, "b.snapshot")

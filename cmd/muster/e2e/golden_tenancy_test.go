@@ -11,6 +11,7 @@ import (
 // TestMoveTenantCommands moves tenants between rings, including every case in which a move is
 // refused.
 func TestMoveTenantCommands(t *testing.T) {
+	testkit.Story(t)
 	inBubble(t, func(t *testing.T) {
 		b := newBed(t, 1, 1)
 		b.story(t, "tenant_ring", 0,
@@ -57,6 +58,7 @@ func TestMoveTenantCommands(t *testing.T) {
 // TestSendersAreToldWhatTheyNeed checks the sender configuration that `tenant create` prints, with
 // token and with header authentication.
 func TestSendersAreToldWhatTheyNeed(t *testing.T) {
+	testkit.Story(t)
 	inBubble(t, func(t *testing.T) {
 		b := newBed(t, 1, 1)
 		b.story(t, "tenant_hint", 0,

@@ -15,6 +15,7 @@ import (
 // TestLastVoterServesWithoutQuorum stops all voters but one and restarts the remaining voter. That
 // node must store samples, serve partial queries, and explain why it refuses changes.
 func TestLastVoterServesWithoutQuorum(t *testing.T) {
+	testkit.Story(t)
 	t.Parallel()
 	for _, nodes := range []int{3, 5} {
 		t.Run(fmt.Sprintf("%d nodes", nodes), func(t *testing.T) {

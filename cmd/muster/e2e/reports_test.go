@@ -22,6 +22,7 @@ import (
 // TestWhatATenantsOwnerSees checks the reports on a tenant's senders, refused samples, relabelling
 // rules and running queries, on a single node.
 func TestWhatATenantsOwnerSees(t *testing.T) {
+	testkit.Story(t)
 	t.Parallel()
 	b := slottedBed(t, 1, 1, fewSlots)
 	b.cli(0, "tenant", "create", "a", "--relabel", `[{"source_labels":["__name__"],"regex":"go_.*","action":"drop"},{"target_label":"cluster","replacement":"eu"}]`)

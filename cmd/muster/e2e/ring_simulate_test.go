@@ -27,7 +27,7 @@ func offline(t *testing.T, args ...string) (out, msg string, code int) {
 }
 
 func TestRingSimulate(t *testing.T) {
-	testkit.Long(t)
+	testkit.Story(t)
 	t.Parallel()
 	var text strings.Builder
 	for _, line := range []string{

@@ -15,11 +15,13 @@ import (
 
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 	"github.com/muster-metrics/muster/ship"
 )
 
 func TestQueriesStayCompleteWhileTheBucketIsErased(t *testing.T) {
+	testkit.Story(t)
 	inBubble(t, func(t *testing.T) {
 		bucket, dir, scratch, g := t.TempDir(), t.TempDir(), t.TempDir(), apitest.NewGateway(t)
 		conf := fmt.Sprintf("{type: FILESYSTEM, config: {directory: %q}}", bucket)

@@ -21,6 +21,7 @@ import (
 // name and with a new store. No acknowledged sample may be missing, and the cluster must refuse the
 // old directory.
 func TestAWipedNodeIsReplacedByItself(t *testing.T) {
+	testkit.Story(t)
 	t.Parallel()
 	onCluster(t, func(t *testing.T, b *bed) {
 		now := time.Now().UnixMilli()
@@ -109,6 +110,7 @@ func TestAllNodesMoveAtOnce(t *testing.T) {
 // TestANodeThatCannotBeReachedDoesNotJoin checks that the join error names the failed connection,
 // and that the failed join leaves no state behind.
 func TestANodeThatCannotBeReachedDoesNotJoin(t *testing.T) {
+	testkit.Story(t)
 	inBubble(t, func(t *testing.T) {
 		b := emptyBed(t, 2)
 		b.nodes[1].cfg.Advertise = b.net + ".77" // nothing listens on this address

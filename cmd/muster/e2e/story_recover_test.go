@@ -22,6 +22,7 @@ import (
 // manual describes. When the two return, they are refused until they rejoin, and after that all
 // samples are available.
 func TestLostQuorum(t *testing.T) {
+	testkit.Story(t)
 	inBubble(t, func(t *testing.T) {
 		b := slottedBed(t, 3, 3, fewSlots)
 		now := time.Now().UnixMilli()
@@ -98,6 +99,7 @@ func withoutReasons(text string) string {
 
 // TestAllMachinesLost restores a cluster from a snapshot and one surviving disk.
 func TestAllMachinesLost(t *testing.T) {
+	testkit.Story(t)
 	inBubble(t, func(t *testing.T) {
 		b := slottedBed(t, 3, 3, fewSlots)
 		now := time.Now().UnixMilli()

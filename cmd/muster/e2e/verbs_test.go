@@ -15,6 +15,7 @@ import (
 	urfave "github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/cmd/muster/cli"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // TestEveryCommandIsInAGoldenFile checks that the output of every command appears in some golden
@@ -52,6 +53,7 @@ func TestEveryCommandIsInAGoldenFile(t *testing.T) {
 // TestReadingCommands compares the output of queries and checks with golden files, masking sample
 // timestamps.
 func TestReadingCommands(t *testing.T) {
+	testkit.Story(t)
 	t.Parallel() // uses the real clock, because `muster server` handles signals
 	b := newBed(t, 1, 1)
 	now := time.Now().Truncate(time.Minute)
