@@ -66,8 +66,13 @@ func (c *cluster) checkCompacted() error {
 	if err != nil {
 		return err
 	}
+	return checkWindows(listed.Blocks)
+}
+
+// checkWindows returns an error if the merge of some of the blocks is overdue.
+func checkWindows(listed []catalogue.Block) error {
 	blocks, dueMs := map[string][]ulid.ULID{}, map[string]int64{}
-	for _, b := range listed.Blocks {
+	for _, b := range listed {
 		width, closed := closedWindowOf(b)
 		if b.Marked || width == 0 {
 			continue
