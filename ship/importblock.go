@@ -131,6 +131,19 @@ func (b ImportBlock) KeyIn(present map[string][2]int64) string {
 	return ""
 }
 
+// HasLastPart reports whether Present has the part that completes the block's import.
+func (b ImportBlock) HasLastPart() bool { return b.hasKey(b.Present, b.key("")) }
+
+// FirstImport returns the number of the block's first import, and whether there was one, from the results of
+// Importer.Present and Importer.FirstImports. The number is 0 if it is unknown.
+func (b ImportBlock) FirstImport(present map[string][2]int64, first map[string]uint64) (uint64, bool) {
+	key := b.KeyIn(present)
+	if number, found := first[cmp.Or(key, b.key(""))]; found {
+		return number, true
+	}
+	return b.Undoable[key], key != "" // nodes up to release 0.8.0 do not report first imports
+}
+
 // hasKey also compares times, because keys are short.
 func (b ImportBlock) hasKey(present map[string][2]int64, key string) bool {
 	span, found := present[key]

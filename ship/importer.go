@@ -126,6 +126,20 @@ func (im *Importer) Present(ctx context.Context, c *catalogue.Catalogue, tenant 
 	})
 }
 
+// FirstImports maps the keys of a tenant's imported blocks to the number of their first import that is not undone, or to 0
+// if that has no number.
+func (im *Importer) FirstImports(ctx context.Context, tenant string) (map[string]uint64, error) {
+	known, err := im.uploads.of(ctx, tenant, 0)
+	first := map[string]uint64{}
+	for id := range known.imported {
+		number, found := first[importKeyOf(id)]
+		if !known.areUndone(id) && (!found || known.run[id] < number) {
+			first[importKeyOf(id)] = known.run[id]
+		}
+	}
+	return first, err
+}
+
 // undamaged returns a copy of a tenant's blocks without those that the catalogue reports as damaged.
 func undamaged(c *catalogue.Catalogue, tenant string) []catalogue.Block {
 	damaged := map[ulid.ULID]bool{}

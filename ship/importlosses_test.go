@@ -1,11 +1,16 @@
 package ship
 
 import (
+	"crypto/rand"
+	"os"
+	"path/filepath"
 	"testing"
 
+	"github.com/oklog/ulid/v2"
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/scripts/testkit"
+	"github.com/muster-metrics/muster/ship/catalogue"
 )
 
 func TestABlockThatLostSamplesIsImportedAgainOnceTheDeletionIsForgotten(t *testing.T) {
@@ -66,4 +71,33 @@ func TestOnlyDeletionsThatSelectASampleMatchAnImport(t *testing.T) {
 	}, nil)
 	require.NoError(t, err)
 	require.ElementsMatch(t, []uint64{1, 2}, ids)
+}
+
+func TestABlockIsImportedAgainIfEitherPartHasVanished(t *testing.T) {
+	x := foreignBlock(t)
+	x.target.BlockForms = true
+	for part := range 2 {
+		b := newUndoBed(t)
+		require.NoError(t, b.send(1, x))
+		require.NoError(t, os.RemoveAll(filepath.Join(b.root, b.live()[part].ID.String())))
+		require.False(t, b.has(x), part)
+		again := x
+		var err error
+		again.Present, err = b.importer.Present(t.Context(), b.list().Catalogue(), "a")
+		require.NoError(t, err)
+		require.NoError(t, b.send(2, again))
+		require.True(t, b.has(x), part)
+		require.Len(t, b.live(), 2)
+	}
+}
+
+func TestTheSourcesOfALostBlockAreFoundDespiteAFailedUpload(t *testing.T) {
+	first, second := ulid.MustNew(1, rand.Reader), ulid.MustNew(3, rand.Reader)
+	failed := second
+	require.NoError(t, failed.SetTime(2))
+	known := recordedBlocks{imported: map[ulid.ULID]bool{first: true, failed: true, second: true}}
+	sources := []ulid.ULID{first, second}
+	lost := &catalogue.Block{Compacted: true, FirstMs: 1, LastMs: 3, Digest: catalogue.DigestOf(sources)}
+	require.ElementsMatch(t, sources, known.sourcesOfLost(lost, func(ulid.ULID) bool { return true }))
+	require.Empty(t, known.sourcesOfLost(lost, func(id ulid.ULID) bool { return id != first }))
 }

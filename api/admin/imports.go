@@ -24,6 +24,10 @@ type ImportListing struct {
 	Present map[string][2]int64 `json:"present"`
 	// UndoableKeys is the result of ship.Importer.Undoable.
 	UndoableKeys map[string]uint64 `json:"undoable_keys,omitempty"`
+	// FirstImports is the result of ship.Importer.FirstImports.
+	FirstImports map[string]uint64 `json:"first_imports,omitempty"`
+	// Losses holds the tenant's damaged blocks, and the missing blocks that are neither withdrawn nor being restored.
+	Losses []LostBlock `json:"losses,omitempty"`
 	// Deletions are at least as recent as Target.
 	Deletions ship.Deletions `json:"deletions,omitempty"`
 	// Expiring is the result of ship.ExpiringOf.

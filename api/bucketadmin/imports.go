@@ -86,8 +86,12 @@ func (h *handlers) list(r *http.Request) (any, error) {
 	out.Expiring = ship.ExpiringOf(st.Tenant(id), h.Now().UnixMilli())
 	out.Undoable = st.Supports(state.ImportEvents)
 	out.ExpiredMs = st.BucketLimit(st.Tenant(id), h.Now().UnixMilli())
+	if out.FirstImports, err = h.importer.FirstImports(ctx, id); err != nil {
+		return nil, err
+	}
 	err = h.relist(ctx, announced, func(latest *catalogue.Catalogue) (err error) {
 		out.ListedMs = latest.ListedMs
+		out.Losses = lastingLosses(st, latest.LossesOf(id))
 		out.Present, err = h.importer.Present(ctx, latest, id, out.Deletions...)
 		if err != nil {
 			return err

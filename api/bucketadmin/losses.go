@@ -46,6 +46,17 @@ func describeLoss(st *state.State, l *catalogue.Loss) admin.LostBlock {
 	return out
 }
 
+// lastingLosses returns admin.ImportListing.Losses.
+func lastingLosses(st *state.State, losses []catalogue.Loss) (out []admin.LostBlock) {
+	for _, l := range losses {
+		isMissing := l.FinalMs != 0 && !l.IsWithdrawn(st.Cluster())
+		if l.ExpiredMs == 0 && (l.Damage != "" || isMissing) {
+			out = append(out, describeLoss(st, &l))
+		}
+	}
+	return out
+}
+
 func (h *handlers) losses(r *http.Request) (any, error) {
 	st, listed, err := h.currentLosses(r.Context())
 	if err != nil {

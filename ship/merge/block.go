@@ -259,6 +259,9 @@ func (r Result) readBack(ctx context.Context, segmentBytes int64) error {
 			read.add(ls, metas)
 		}
 	})
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", errMismatch, err)
 	}

@@ -44,6 +44,9 @@ func Split(ctx context.Context, whole Part, names exported.Names, o Options) (pa
 	for i, f := range forms {
 		dir := filepath.Join(whole.Dir, fmt.Sprint("part", i))
 		out, err := Write(ctx, dir, whole.ULID, []Input{{Series: s.selectForm(ctx, f)}}, Options{Merge: o.Merge, SegmentBytes: o.SegmentBytes, Progress: o.Progress})
+		if ctx.Err() != nil {
+			return nil, ctx.Err()
+		}
 		if err != nil {
 			return nil, fmt.Errorf("split the block: %v", err) //nolint:errorlint // an InputError would blame an input of the merge
 		}

@@ -117,9 +117,11 @@ func (im *importRun) run(dir string) error {
 		return err
 	}
 	if im.selection.Split {
-		return im.printSplit(runs)
+		err = im.printSplit(runs)
+	} else {
+		err = im.print()
 	}
-	return im.print()
+	return cmp.Or(err, hiddenFailure(runs))
 }
 
 // list reads the tenant's imported blocks and deletions.
@@ -127,8 +129,17 @@ func (im *importRun) list() error {
 	return im.cl.do(im.c.Context, request{method: http.MethodPost, path: im.path(), dryRun: true}, &im.listing)
 }
 
-// importAll checks the blocks of all tenants before the first upload, and uploads all before it waits.
+// importAll imports the blocks of all tenants. After an interruption, its error wraps that of the context.
 func importAll(runs []*importRun, added map[string]string) error {
+	err := checkAndUpload(runs, added)
+	if interrupted := runs[0].c.Context.Err(); interrupted != nil && !errors.Is(err, interrupted) {
+		return interrupted // an interrupted read can look like any fault, or like an empty result
+	}
+	return err
+}
+
+// checkAndUpload checks the blocks of all tenants before the first upload, and uploads all before it waits.
+func checkAndUpload(runs []*importRun, added map[string]string) error {
 	for _, im := range runs {
 		im.preparePair(im.missing, added)
 		if err := im.verify(im.missing); err != nil {
@@ -146,6 +157,9 @@ func importAll(runs []*importRun, added map[string]string) error {
 	for _, im := range runs {
 		if err := im.await(); err != nil {
 			return err
+		}
+		if !im.DryRun {
+			im.warnOfLosses()
 		}
 	}
 	return nil
@@ -169,10 +183,13 @@ func (im *importRun) uploadMissing() error {
 	}
 	im.warnOfUnread()
 	im.warnOfSharedBlocks()
-	if im.DryRun {
-		return nil
+	before := im.listing
+	if !im.DryRun {
+		if err := im.publish(); err != nil {
+			return err
+		}
 	}
-	return im.publish()
+	return im.findHidden(before)
 }
 
 // preparePair reads the tenant's ha settings, and orders the blocks for them.
@@ -194,7 +211,11 @@ func (im *importRun) notef(format string, args ...any) {
 	}
 }
 
+// warn is silent after an interruption, which fails every read.
 func (im *importRun) warn(lines ...string) {
+	if im.c.Context.Err() != nil {
+		return
+	}
 	for _, line := range lines {
 		warn(im.c, im.prefix+line)
 	}
@@ -282,6 +303,8 @@ func (im *importRun) upload(b ship.ImportBlock, position string) error {
 	case samples > 0:
 		im.Imported++
 	case err != nil:
+	case b.HasLastPart(): // deletions cover the other parts
+		im.Present++
 	case im.pair.LeftOut > im.LeftOut:
 		im.skip(b, "the pair's samples for its times are already there")
 	default:
@@ -305,7 +328,7 @@ func (im *importRun) publish() error {
 	}
 	im.findDeletions(listing.Deletions)
 	im.listing = listing
-	return nil
+	return im.checkStillPresent()
 }
 
 // await waits until the members can query the blocks.

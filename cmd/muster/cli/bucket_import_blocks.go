@@ -108,7 +108,7 @@ func (im *importRun) choose(dir string, all []ship.ImportBlock, listing admin.Im
 func (im *importRun) setAside(b ship.ImportBlock, listing admin.ImportListing) bool {
 	b.Undoable = listing.UndoableKeys
 	switch {
-	case listing.ExpiredMs > 0 && b.MaxTime <= listing.ExpiredMs:
+	case hasExpired(b, listing):
 		im.skip(b, "it is older than the tenant's bucket_retention")
 	case b.IsIn(listing.Present):
 		im.Present++
@@ -117,6 +117,11 @@ func (im *importRun) setAside(b ship.ImportBlock, listing admin.ImportListing) b
 		return false
 	}
 	return true
+}
+
+// hasExpired reports whether a block is past the tenant's bucket_retention.
+func hasExpired(b ship.ImportBlock, listing admin.ImportListing) bool {
+	return listing.ExpiredMs > 0 && b.MaxTime <= listing.ExpiredMs
 }
 
 // warnOfSharedBlocks names the imports whose undo would remove skipped blocks, unless this run only repeats them.

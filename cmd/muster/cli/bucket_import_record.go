@@ -28,6 +28,7 @@ type importRecord struct {
 	searched   map[uint64]bool     // the deletions that were compared with the blocks
 	current    ship.Deletions      // as of the last listing
 	matches    map[string][]uint64 // deletions by block directory
+	hiding     []uint64            // the deletions that fail a repeated import
 	unsearched error
 }
 
@@ -85,7 +86,9 @@ func (im *importRun) reportDeletions() {
 		}
 		r.Deletions = append(r.Deletions, d.ID)
 		im.Queryable = false
-		im.warn(im.deletionWarning(d))
+		if !slices.Contains(r.hiding, d.ID) { // hiddenFailure names the others
+			im.warn(im.deletionWarning(d))
+		}
 	}
 	if r.unsearched != nil {
 		im.Queryable = false

@@ -86,14 +86,14 @@ func TestAnImportEndsOnlyTheLossOfItsOwnSamples(t *testing.T) {
 					b.omitFingerprint(lostWest)
 				}
 				b.loseBlocks(lostEast, lostWest)
-				b.importWith(nil, east)
+				require.Contains(t, b.importWith(nil, east), "muster bucket withdraw-loss "+filepath.Base(lostWest))
 				b.awaitListing()
 				require.Equal(t, "60 with a warning", b.result(0))
 				require.NotContains(t, b.cli(0, "bucket", "losses"), filepath.Base(lostEast))
 
 				b.importWith(nil, hourToImport(t, start, 1, "north"))
 				require.Equal(t, "120 with a warning", b.result(0))
-				b.importWith(nil, west)
+				require.NotContains(t, b.importWith(nil, west), "missing blocks")
 				require.Equal(t, "180 complete", b.result(0))
 			})
 		})
@@ -145,7 +145,7 @@ func TestARepeatedImportReplacesADamagedBlock(t *testing.T) {
 						block = b.onlyBlock()
 					}
 					require.NoError(t, os.Remove(filepath.Join(block, file)))
-					b.importWith(nil, east)
+					require.NotContains(t, b.importWith(nil, east), "can be queried")
 					require.Contains(t, b.importWith(nil, west), "1 new")
 					require.Equal(t, "120 complete", b.result(0))
 					require.NotContains(t, b.cli(0, "bucket", "losses"), filepath.Base(block))
@@ -153,4 +153,23 @@ func TestARepeatedImportReplacesADamagedBlock(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestARepeatedImportEndsALossWithoutSamplesOnlyIfTheTenantHasDeletedThem(t *testing.T) {
+	withHistory(t, 1, func(t *testing.T, b *historyBed) {
+		start := hourTwoMonthsAgo()
+		filtered, changed := hourToImport(t, start, 1, "a", "b"), hourToImport(t, start, 1, "c", "d")
+		b.loseBlocks(b.importAsBlock(filtered), b.importAsBlock(changed))
+		b.cli(0, "series", "delete", "-t", "a", "--now", `{site="a"}`)
+		block, err := promtsdb.OpenBlock(nil, changed, nil, nil)
+		require.NoError(t, err)
+		require.NoError(t, block.Delete(t.Context(), 0, time.Now().UnixMilli(), labels.MustNewMatcher(labels.MatchEqual, "site", "c")))
+		require.NoError(t, block.Close())
+
+		b.failToImport(filtered)
+		out := b.importWith(nil, changed)
+		require.Equal(t, "120 with a warning", b.result(0))
+		b.runAdvice(out, "bucket withdraw-loss")
+		require.Equal(t, "120 complete", b.result(0))
+	})
 }
