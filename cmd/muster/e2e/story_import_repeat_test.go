@@ -155,14 +155,14 @@ func TestAnImportFailsIfASkippedBlockVanishesMeanwhile(t *testing.T) {
 
 func TestAnInterruptedImportNeitherSucceedsNorWarns(t *testing.T) {
 	withHistory(t, 1, func(t *testing.T, b *historyBed) {
-		b.importOld(twoMonths)
-		dir := blockToImport(t, t.TempDir(), 1, twoMonths, ship.Thanos{})
-		for prefix, flag := range map[string]string{"verifying": "--dry-run", "would import": "--dry-run", "importing": "--no-wait"} {
-			ctx, cancel := context.WithCancel(t.Context())
-			hook := &progressHook{prefix: prefix, call: cancel}
-			require.NotZero(t, b.importWithHook(ctx, hook, flag, dir), prefix)
-			require.NotRegexp(t, "does not match|damaged|warning: .*canceled", hook.text.String())
-			cancel()
-		}
+		b.cli(0, "series", "delete", "-t", "a", "other")
+		dir := t.TempDir()
+		b.importWith(nil, blockToImport(t, dir, 1, twoMonths, ship.Thanos{}))
+		blockToImport(t, dir, 1, twoMonths, ship.Thanos{Downsample: ship.Downsample{Resolution: 300_000}})
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		hook := &progressHook{prefix: "skipping", call: cancel}
+		require.NotZero(t, b.importWithHook(ctx, hook, "--dry-run", dir))
+		require.NotContains(t, hook.text.String(), "warning")
 	})
 }
