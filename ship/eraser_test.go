@@ -122,7 +122,8 @@ func TestARewrittenBlockKeepsItsPlaceInTheCatalogue(t *testing.T) {
 			want.ID, want.Bytes, want.UploadedMs, want.ModifiedMs, want.Sources, want.Compacted = is.ID, is.Bytes, is.UploadedMs, is.ModifiedMs, want.Sources+1, true
 			require.Less(t, is.Samples, want.Samples)
 			want.Samples = is.Samples
-			want.Content = catalogue.Content{Fingerprint: is.Fingerprint, Filtered: d.Final}
+			require.NotEqual(t, want.Values, is.Values)
+			want.Content = catalogue.Content{Fingerprint: is.Fingerprint, Values: is.Values, Filtered: d.Final}
 			require.Equal(t, want, is)
 		}
 		b.requireErased(samples-3, secretDeletion, gap)

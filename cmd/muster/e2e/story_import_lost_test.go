@@ -132,6 +132,17 @@ func TestTheLossOfACompactedBlockEndsWithTheImportOfAllItsSources(t *testing.T) 
 	})
 }
 
+func TestTheFingerprintOfAnImportOutlastsACompaction(t *testing.T) {
+	withHistory(t, 1, func(t *testing.T, b *historyBed) {
+		start := hourTwoMonthsAgo()
+		b.importAsBlock(hourToImport(t, start, 1, "east"))
+		b.importAsBlock(hourToImport(t, start, 1, "west"))
+		b.loseBlocks(b.onlyBlock())
+		b.importWith(nil, hourToImport(t, start, 1, "east", "west"))
+		require.Equal(t, "120 complete", b.result(0))
+	})
+}
+
 func TestARepeatedImportReplacesADamagedBlock(t *testing.T) {
 	for _, file := range []string{"index", "meta.json"} {
 		for name, compacted := range map[string]bool{file: false, file + " after a compaction": true} {
