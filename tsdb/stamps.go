@@ -18,6 +18,10 @@ type Stamp struct {
 	Mint, Maxt int64
 }
 
+// IsOpening reports whether the stamp identifies the opening of a TSDB. Only a loss of samples needs this stamp: the
+// replayed samples have their own.
+func (s Stamp) IsOpening() bool { return s.Mint == math.MinInt64 && s.Maxt == math.MaxInt64 }
+
 // BlockStamp returns the stamp of a block. maxt is exclusive, as in the block's metadata.
 func BlockStamp(id ulid.ULID, mint, maxt int64) Stamp {
 	return Stamp{xxhash.Sum64(id[:]), mint, maxt - 1}

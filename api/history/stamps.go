@@ -1,27 +1,24 @@
 package history
 
 import (
-	"hash/maphash"
 	"slices"
+	"strconv"
 
-	"github.com/oklog/ulid/v2"
+	"github.com/cespare/xxhash/v2"
 
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/tsdb"
-	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
-var stampSeed = maphash.MakeSeed()
-
-// Stamps returns a stamp for the part of each block that the plan reads. The IDs are valid within this process.
+// Stamps returns a stamp for the part of each block that the plan reads. All nodes compute the same IDs.
 func (p *Plan) Stamps() []tsdb.Stamp {
-	type contents struct {
-		id   ulid.ULID
-		form exported.Form
-	}
 	stamps := make([]tsdb.Stamp, len(p.needs))
+	var contents []byte
 	for i, n := range p.needs {
-		stamps[i] = tsdb.Stamp{ID: maphash.Comparable(stampSeed, contents{n.ID, n.Form}), Mint: n.period.Begin, Maxt: n.period.End}
+		contents = append(contents[:0], n.ID[:]...)
+		contents = append(contents, byte(n.Form.Origins[0]), byte(n.Form.Origins[1]))
+		contents = strconv.AppendBool(contents, n.Form.Unmarked)
+		stamps[i] = tsdb.Stamp{ID: xxhash.Sum64(contents), Mint: n.period.Begin, Maxt: n.period.End}
 	}
 	return stamps
 }

@@ -19,6 +19,7 @@ type response struct {
 	data            any
 	warnings, infos []string
 	bucketUnread    bool   // see cause.BucketUnread
+	stamp           string // see rangeStamp; sent only with a complete response
 	release         func() // frees the memory behind the data field; may be nil
 	account         *budget.Account
 	work            rangeWork

@@ -188,6 +188,8 @@ var endpoints = []endpoint{
 	{name: "series", handler: (*API).series, post: true},
 	{name: "labels", handler: (*API).labelNames, post: true},
 	{name: "read", decode: decodeRemoteRead, post: true},
+	{name: "export/stamp", handler: (*API).exportStamp},
+	{name: "export/hidden", handler: (*API).exportHidden},
 	{name: "metadata", handler: (*API).metadata},
 	{name: "format_query", handler: (*API).formatQuery, post: true, local: true},
 	{name: "parse_query", handler: (*API).parseQuery, post: true, local: true},

@@ -173,6 +173,9 @@ type bucketSeries struct {
 func (q *query) startBucket(ctx context.Context, tracked *tenantRead, s history.Selection, req *peerpb.SelectRequest) *bucketSeries {
 	out := &bucketSeries{query: q, period: dedup.Period{MinTime: req.MinTime, MaxTime: req.MaxTime}, done: make(chan struct{})}
 	s.Limit, s.Keep = int(req.Limit), q.keepBucketChunks()
+	if req.WithPendingDeletions {
+		s.Deleted = s.Deleted.Final()
+	}
 	q.running.Go(func() {
 		defer close(out.done)
 		q.readBucket(ctx, tracked, s, req.Matchers, func(s history.Selection) (err error) {

@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/prometheus/prometheus/promql"
@@ -17,7 +16,6 @@ import (
 	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
-	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/budget"
 	"github.com/muster-metrics/muster/tsdb/dedup"
@@ -36,8 +34,7 @@ const (
 type cacheLookup struct {
 	key    resultcache.Key
 	inputs []resultcache.Input
-	reads  []*tenantRead // of the stamps
-	silent int           // number of members that sent no stamps
+	stampReads
 
 	entry *resultcache.Entry // nil if no entry has a valid step
 	valid []bool             // whether entry has the value of each step
@@ -88,7 +85,7 @@ func (e *rangeEvaluation) lookUp(ctx context.Context, header http.Header) *cache
 		}
 	}
 	c.reads, e.reads = e.reads, nil
-	if !e.matchesStamps(c) {
+	if !e.matchesStamps(c.stampReads) {
 		return nil
 	}
 	c.entry, c.valid = resultcache.Best(e.api.results.Get(c.key), e.steps, c.inputs)
@@ -117,31 +114,6 @@ func (e *rangeEvaluation) cacheKey(tenants []*clusterpb.Tenant) resultcache.Key 
 	}
 }
 
-// fetchStamps returns the stamps of the members and of the bucket's blocks that a select would read.
-func (q *query) fetchStamps(ctx context.Context, t *clusterpb.Tenant, mint, maxt int64) []tsdb.Stamp {
-	req := &peerpb.StampsRequest{
-		Tenant: t.GetId(), Incarnation: t.GetIncarnation(), MinTime: mint, MaxTime: maxt, DeletionsRevision: t.GetDeletions().GetRevision(),
-	}
-	var mu sync.Mutex
-	var lists [][]tsdb.Stamp
-	add := func(stamps []tsdb.Stamp) {
-		_ = q.charge(resultcache.StampBytes * int64(len(stamps))) // an error fails the query
-		mu.Lock()
-		defer mu.Unlock()
-		lists = append(lists, stamps)
-	}
-	tracked := q.fanOut(ctx, t, mint, maxt, func(node string) (*peerpb.Provenance, error) {
-		stamps, from, err := q.api.members.FetchStamps(ctx, node, req)
-		add(stamps)
-		return from, err
-	})
-	if s, ok := q.bucketSelection(ctx, t, tracked); ok {
-		add(s.Stamps())
-		tracked.bucket = newBucketRead(s.Plan, nil)
-	}
-	return slices.Concat(lists...)
-}
-
 // countAsReads makes the requests for stamps stand for the selects that the cache saves. Completeness is never cached.
 func (q *query) countAsReads(reads []*tenantRead) {
 	q.reads = append(q.reads, reads...)
@@ -151,23 +123,6 @@ func (q *query) countAsReads(reads []*tenantRead) {
 			q.bucket.noteRead(b.until)
 		}
 	}
-}
-
-// matchesStamps reports whether all reads so far have used the members and the blocks that the stamps describe. No
-// read may be running.
-func (e *rangeEvaluation) matchesStamps(c *cacheLookup) bool {
-	// Reads skip a member after its first failure, unless it is this node.
-	if len(e.failedMembers) != c.silent || e.failedMembers[e.api.cfg.Self] != nil {
-		return false
-	}
-	if e.bucket.written != nil { // label names were inferred from samples of other times
-		return false
-	}
-	return !slices.ContainsFunc(slices.Concat(c.reads, e.reads), func(read *tenantRead) bool {
-		b := read.bucket
-		stamped := slices.ContainsFunc(c.reads, func(r *tenantRead) bool { return r.tenant == read.tenant })
-		return !stamped || !read.used || (b != nil && (b.err != nil || !b.exact || b.catalogue != c.reads[0].bucket.catalogue))
-	})
 }
 
 // assembleWithNotes computes all steps. If the reused steps may lack the cause of a note, it evaluates them too.
@@ -207,7 +162,7 @@ func (e *rangeEvaluation) store(c *cacheLookup, matrix promql.Matrix, v complete
 	results := e.api.results
 	e.api.metrics.cacheHits.Add(float64(e.work.cachedSteps))
 	e.api.metrics.cacheMisses.Add(float64(e.steps.Count - e.work.cachedSteps))
-	if len(v.missing) > 0 || v.outdated || v.disputed || v.undecided || pieces.DescribeRange(e.annotations, e.expr) || !e.matchesStamps(c) {
+	if len(v.missing) > 0 || v.outdated || v.disputed || v.undecided || pieces.DescribeRange(e.annotations, e.expr) || !e.matchesStamps(c.stampReads) {
 		return
 	}
 	if e.release != nil {

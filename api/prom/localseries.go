@@ -57,7 +57,7 @@ func (s *localSeries) read(ctx context.Context, q *querier, req *peerpb.SelectRe
 		return nil, err
 	}
 	reader, key := q.api.cfg.Local, tsdb.Key{Tenant: req.Tenant, Incarnation: req.Incarnation}
-	data, stores, err := reader.Open(ctx, key, req.MinTime, req.MaxTime)
+	data, stores, err := reader.Open(read.SelectContext(ctx, req), key, req.MinTime, req.MaxTime)
 	if err != nil {
 		return nil, err
 	}

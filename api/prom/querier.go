@@ -94,7 +94,7 @@ func (q *querier) selectFrom(ctx context.Context, t *clusterpb.Tenant, template 
 	req := &peerpb.SelectRequest{
 		Tenant: t.GetId(), Incarnation: t.GetIncarnation(), MinTime: template.MinTime, MaxTime: template.MaxTime,
 		Matchers: template.Matchers, SkipChunks: template.SkipChunks, Limit: template.Limit, MarkCopies: q.votes.Mode == dedup.CountVotes,
-		DeletionsRevision: t.GetDeletions().GetRevision(),
+		DeletionsRevision: t.GetDeletions().GetRevision(), WithPendingDeletions: template.WithPendingDeletions,
 	}
 	tracked, nodes := q.startRead(t, req.MinTime, req.MaxTime)
 	set := &replicaSet{ctx: ctx, read: tracked, query: q.query, limit: int(req.Limit), kept: dedup.ChunkStore{Account: q.account}}

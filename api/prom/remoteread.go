@@ -39,8 +39,20 @@ func decodeRemoteRead(r *http.Request, account *budget.Account) (handler, error)
 	}
 	r.Form.Set("start", strconv.FormatFloat(float64(start)/1000, 'f', 3, 64))
 	r.Form.Set("end", strconv.FormatFloat(float64(end)/1000, 'f', 3, 64))
-	return func(a *API, ctx context.Context, q *query, _ *http.Request) (*response, error) {
-		return a.remoteRead(ctx, q, req)
+	return func(a *API, ctx context.Context, q *query, r *http.Request) (*response, error) {
+		if !q.scope.forCopy || !r.URL.Query().Has(stampRangeParam) {
+			return a.remoteRead(ctx, q, req)
+		}
+		stamp, err := q.fetchRangeStamp(ctx, r)
+		if err != nil {
+			return nil, err
+		}
+		out, err := a.remoteRead(ctx, q, req)
+		if err != nil {
+			return nil, err
+		}
+		stamp.attach(out)
+		return out, nil
 	}, nil
 }
 

@@ -21,6 +21,8 @@ type scope struct {
 	forRule bool
 	// forCopy is true if the request has CopyHeader.
 	forCopy bool
+	// tenantLabel is the parameter tenant_label of a request with CopyHeader: labelAdded, labelOmitted or "".
+	tenantLabel string
 }
 
 // tenantScope returns the scope of a request on the write port.
@@ -31,8 +33,19 @@ func tenantScope(ctx context.Context, tenant string) scope {
 	return scope{tenant: tenant}
 }
 
-// addsTenantLabel reports whether the query can read several tenants, so that each series gets the tenant label.
-func (s scope) addsTenantLabel() bool { return s.all || s.grant != nil }
+// addsTenantLabel reports whether each series gets the tenant label. By default, it does if the query can read several
+// tenants.
+func (s scope) addsTenantLabel() bool {
+	if s.tenantLabel != "" {
+		return s.tenantLabel == labelAdded
+	}
+	return s.all || s.grant != nil
+}
+
+// selectsOneTenant reports whether the request names exactly one tenant.
+func (s scope) selectsOneTenant() bool {
+	return !s.all && (s.grant == nil || len(s.grant.Selected) == 1)
+}
 
 // tenants returns the existing tenants in the scope, sorted by ID.
 func (s scope) tenants(st *state.State) (out []*clusterpb.Tenant) {

@@ -28,7 +28,10 @@ func (a *API) serve(w http.ResponseWriter, r *http.Request, s scope) {
 	if !checkMethod(w, r, e) {
 		return
 	}
-	s.forCopy = r.Header.Get(CopyHeader) != ""
+	if err := s.applyCopyOptions(w, r); err != nil {
+		a.writeError(w, "form", err)
+		return
+	}
 	if err := a.respond(w, r, s, e); err != nil && e.local {
 		a.writeError(w, r.URL.Path, err)
 	} else if err != nil {
@@ -134,6 +137,9 @@ func (a *API) runAndSend(ctx context.Context, w http.ResponseWriter, r *http.Req
 		causes.Write(w.Header())
 		if len(warnings) == 0 && !e.local {
 			w.Header().Set("Muster-Complete", "true")
+			if out.stamp != "" {
+				w.Header().Set("Muster-Stamp", out.stamp)
+			}
 		}
 		return a.writeResponse(ctx, w, out)
 	}

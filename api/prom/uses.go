@@ -9,9 +9,6 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// CopyHeader marks a request that copies a tenant's samples, and does not count as a use of the metrics that it reads.
-const CopyHeader = "Muster-Copy"
-
 // noteSelector records that a client has asked for a selector. Rules are not recorded, because their files show their reads.
 func (q *query) noteSelector(ms []*labels.Matcher) {
 	uses := q.api.cfg.MetricUses

@@ -30,7 +30,7 @@ func (r *Reader) withAdopted(ctx context.Context, q storage.ChunkQuerier, keptSt
 		return q, nil
 	}
 	all, hidden := []storage.ChunkQuerier{q}, DeletionsOf(r.state(), key)
-	if ctx.Value(forRepair{}) != nil {
+	if ctx.Value(withPending{}) != nil {
 		hidden = hidden.Final()
 	}
 	for _, store := range keptStores {

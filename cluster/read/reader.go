@@ -134,9 +134,7 @@ func (r *Reader) read(ctx context.Context, req *peerpb.SelectRequest, send func(
 	if req.MarkCopies {
 		ctx = vote.WithMarkedCopies(ctx)
 	}
-	if req.Slots != nil {
-		ctx = context.WithValue(ctx, forRepair{}, true)
-	}
+	ctx = SelectContext(ctx, req)
 	key := tsdb.Key{Tenant: req.Tenant, Incarnation: req.Incarnation}
 	provenance, err := r.withTenant(ctx, key, req.DeletionsRevision, req.MinTime, req.MaxTime, func(q storage.ChunkQuerier) error {
 		b := batcher{send: send, labelsOnly: req.SkipChunks, limit: req.Limit, known: req.Known, lastSent: time.Now()}
@@ -149,8 +147,16 @@ func (r *Reader) read(ctx context.Context, req *peerpb.SelectRequest, send func(
 	return send(&peerpb.SelectResponse{Provenance: provenance})
 }
 
-// forRepair is the context key that marks a read as a repair or backfill fetch by another store.
-type forRepair struct{}
+// withPending is the context key that marks a read which applies only final deletions, as a repair or backfill does.
+type withPending struct{}
+
+// SelectContext returns the context with which Open applies the deletions that a request asks for.
+func SelectContext(ctx context.Context, req *peerpb.SelectRequest) context.Context {
+	if req.Slots != nil || req.WithPendingDeletions {
+		return context.WithValue(ctx, withPending{}, true)
+	}
+	return ctx
+}
 
 // SelectHints returns the TSDB hints for a request. The limit is not passed on, because the TSDB
 // would return arbitrary series, and every member must send its first series in label order for the
@@ -194,7 +200,7 @@ func (r *Reader) Release(q storage.ChunkQuerier, key tsdb.Key) {
 // time ranges in which the store may have lost samples.
 func (r *Reader) Open(ctx context.Context, key tsdb.Key, mint, maxt int64) (q storage.ChunkQuerier, stores []*peerpb.StoreAnswer, err error) {
 	open := r.data.ChunkQuerier
-	if ctx.Value(forRepair{}) != nil {
+	if ctx.Value(withPending{}) != nil {
 		open = r.data.RepairQuerier
 	}
 	stores, err = r.withStatus(ctx, key, func(keptStores []adopted.SealedStore) error {

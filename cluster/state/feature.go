@@ -142,6 +142,8 @@ const (
 	SeriesRetention Feature = 9
 	// MetricUse lets nodes claim that a metric is unused. An older node does not record its queries.
 	MetricUse Feature = 9
+	// CheckedExports lets an export skip unchanged times, and find the samples that pending deletions hide.
+	CheckedExports Feature = 10
 )
 
 // Supports reports whether the cluster version enables the feature.

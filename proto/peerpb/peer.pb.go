@@ -875,6 +875,8 @@ type SelectRequest struct {
 	// With block, requests the label that records written label names (see tsdb/exported). Requires
 	// cluster version 6.
 	ExactNames bool `protobuf:"varint,12,opt,name=exact_names,json=exactNames,proto3" json:"exact_names,omitempty"`
+	// Also selects the samples of deletions that can still be undone. Requires cluster version 10.
+	WithPendingDeletions bool `protobuf:"varint,13,opt,name=with_pending_deletions,json=withPendingDeletions,proto3" json:"with_pending_deletions,omitempty"`
 	// The tenant's SeriesDeletions.revision. A member that has not applied it fails the read.
 	DeletionsRevision uint64 `protobuf:"varint,40,opt,name=deletions_revision,json=deletionsRevision,proto3" json:"deletions_revision,omitempty"`
 	unknownFields     protoimpl.UnknownFields
@@ -991,6 +993,13 @@ func (x *SelectRequest) GetMarkCopies() bool {
 func (x *SelectRequest) GetExactNames() bool {
 	if x != nil {
 		return x.ExactNames
+	}
+	return false
+}
+
+func (x *SelectRequest) GetWithPendingDeletions() bool {
+	if x != nil {
+		return x.WithPendingDeletions
 	}
 	return false
 }
@@ -2248,7 +2257,7 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\x02EQ\x10\x00\x12\a\n" +
 	"\x03NEQ\x10\x01\x12\x06\n" +
 	"\x02RE\x10\x02\x12\a\n" +
-	"\x03NRE\x10\x03\"\xb5\x03\n" +
+	"\x03NRE\x10\x03\"\xeb\x03\n" +
 	"\rSelectRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x19\n" +
@@ -2265,7 +2274,8 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\vmark_copies\x18\v \x01(\bR\n" +
 	"markCopies\x12\x1f\n" +
 	"\vexact_names\x18\f \x01(\bR\n" +
-	"exactNames\x12-\n" +
+	"exactNames\x124\n" +
+	"\x16with_pending_deletions\x18\r \x01(\bR\x14withPendingDeletions\x12-\n" +
 	"\x12deletions_revision\x18( \x01(\x04R\x11deletionsRevision\"/\n" +
 	"\x05Slots\x12\x14\n" +
 	"\x05total\x18\x01 \x01(\rR\x05total\x12\x10\n" +

@@ -579,6 +579,16 @@ func (m *SelectRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0xc0
 	}
+	if m.WithPendingDeletions {
+		i--
+		if m.WithPendingDeletions {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x68
+	}
 	if m.ExactNames {
 		i--
 		if m.ExactNames {
@@ -2001,6 +2011,9 @@ func (m *SelectRequest) SizeVT() (n int) {
 		n += 2
 	}
 	if m.ExactNames {
+		n += 2
+	}
+	if m.WithPendingDeletions {
 		n += 2
 	}
 	if m.DeletionsRevision != 0 {
@@ -4267,6 +4280,26 @@ func (m *SelectRequest) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.ExactNames = bool(v != 0)
+		case 13:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field WithPendingDeletions", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.WithPendingDeletions = bool(v != 0)
 		case 40:
 			if wireType != 0 {
 				return fmt.Errorf("proto: wrong wireType = %d for field DeletionsRevision", wireType)
@@ -8709,6 +8742,26 @@ func (m *SelectRequest) UnmarshalVTUnsafe(dAtA []byte) error {
 				}
 			}
 			m.ExactNames = bool(v != 0)
+		case 13:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field WithPendingDeletions", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.WithPendingDeletions = bool(v != 0)
 		case 40:
 			if wireType != 0 {
 				return fmt.Errorf("proto: wrong wireType = %d for field DeletionsRevision", wireType)
