@@ -177,7 +177,8 @@ func (im *importRun) uploadMissing() error {
 			f := &failure{Code: exitFailed, Text: err.Error(), cause: err}
 			errors.As(err, &f)
 			f.Text = fmt.Sprintf("%simport block %s: %s", im.prefix, b.Dir, f.Text)
-			f.Next = cmp.Or(f.Next, "repeat the command to import the remaining blocks") + im.undoAdvice()
+			f.undo = im.undoAdvice()
+			f.Next = cmp.Or(f.Next, "repeat the command to import the remaining blocks") + f.undo
 			return f
 		}
 	}

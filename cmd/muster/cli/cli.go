@@ -60,7 +60,7 @@ func run(ctx context.Context, argv []string, std stdio) int {
 	rewriteVariables(app.Flags, app.Commands)
 	args, err := sortArgs(app, argv)
 	if err == nil {
-		err = releaseWarnings(app, app.RunContext(ctx, args))
+		err = releaseWarnings(app, explainInterruption(ctx, argv, app.RunContext(ctx, args)))
 	} else {
 		err = usageError(err)
 	}

@@ -47,6 +47,8 @@ type failure struct {
 	Warnings []string `json:"warnings,omitempty"`
 
 	cause error
+	// undo is the part of Next that reverts the finished work, with its leading separator.
+	undo string
 	// causes holds the codes of the node's response.
 	causes cause.Set
 	// status is the HTTP status code, or 0 if there was no response.

@@ -59,6 +59,9 @@ func (s stdio) wait(ctx context.Context, limit time.Duration, poll func(context.
 		case <-ctx.Done():
 			f := unfinished(last)
 			f.Code, f.cause = exitFailed, ctx.Err()
+			if errors.Is(f.cause, context.Canceled) {
+				f.Text = "interrupted; " + f.Text
+			}
 			return f
 		}
 	}
