@@ -3,6 +3,7 @@ package cli
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -11,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/urfave/cli/v2"
 
@@ -24,13 +26,15 @@ import (
 func tenantExport(std stdio) *cli.Command {
 	return &cli.Command{
 		Name: "export", Usage: "write a tenant's samples to a directory of Prometheus blocks", ArgsUsage: "ID DIR",
-		Description: "DIR must be new or empty. Repeating the command continues an interrupted export, or adds the\n" +
-			"newer samples to a finished one. With a tenant's token, --server is a node's --remote-write.address.",
+		Description: "DIR must be new or empty. Repeating the command verifies the blocks, and adds every sample that the\n" +
+			"tenant has gained since. With a tenant's token, --server is a node's --remote-write.address.",
 		Flags: []cli.Flag{
 			&cli.StringSliceFlag{Name: "match", Usage: "export only the series that match this selector; repeat the flag for each further selector"},
 			&cli.StringFlag{Name: "start", Usage: "time of the first sample: " + timeForms, DefaultText: "the oldest sample since 1970"},
 			&cli.StringFlag{Name: "end", Usage: "time of the last sample", DefaultText: "the newest sample"},
 			&cli.BoolFlag{Name: "skip-incomplete", Usage: "export what is available of incomplete time ranges, and list them, instead of failing"},
+			&cli.StringFlag{Name: "max-block-duration", Usage: "end a block at each multiple of this duration, such as 24h for Mimir; later runs keep it", DefaultText: "blocks of up to 14d"},
+			&cli.StringFlag{Name: "compare", Usage: "after the export, fail unless this other tenant returns every sample in DIR"},
 		},
 		Action: func(c *cli.Context) error { return exportTenant(c, std, c.Args().Get(0), c.Args().Get(1)) },
 	}
@@ -40,35 +44,23 @@ func tenantExport(std stdio) *cli.Command {
 const maxFutureMs = 366 * state.Day
 
 func exportTenant(c *cli.Context, std stdio, id, dir string) error {
-	times, err := importRange(c)
+	o, err := exportOptions(c, std, id, dir)
 	if err != nil {
 		return err
-	}
-	o := export.Options{
-		Dir: dir, Identity: exportIdentity(c, id), StartMs: times[0], EndMs: times[1], NowMs: time.Now().UnixMilli(),
-		SkipIncomplete: c.Bool("skip-incomplete"), Notef: std.progress(c),
-	}
-	if !c.IsSet("start") {
-		o.StartMs = 0
-	}
-	if !c.IsSet("end") {
-		o.EndMs = max(o.NowMs, o.StartMs) + maxFutureMs
-	}
-	if o.Selectors, err = importSelectors(c); err != nil {
-		return err
-	}
-	if len(o.Selectors) == 0 {
-		o.Selectors = [][]*labels.Matcher{nil}
 	}
 	cl, err := newClient(c)
 	if err != nil {
 		return err
 	}
 	defer cl.http.CloseIdleConnections()
-	if err := checkReadable(c, cl, id); err != nil {
+	if o.Client, err = exportClient(c, cl, id); err != nil {
 		return err
 	}
-	o.Client = cl.remote(id)
+	if c.IsSet("compare") {
+		if o.CompareWith, err = exportClient(c, cl, c.String("compare")); err != nil {
+			return err
+		}
+	}
 	got, err := export.Run(c.Context, o)
 	if err != nil {
 		return exportFailure(err)
@@ -76,6 +68,7 @@ func exportTenant(c *cli.Context, std stdio, id, dir string) error {
 	for _, s := range got.Skipped {
 		warn(c, fmt.Sprintf("skipped: the samples from %s to %s may be incomplete: %s", s.Start.Format(time.RFC3339), s.End.Format(time.RFC3339), s.Reason))
 	}
+	warnOfLostBlocks(c, dir, got.Lost)
 	if wantsJSON(c) {
 		return std.json(got)
 	}
@@ -84,8 +77,64 @@ func exportTenant(c *cli.Context, std stdio, id, dir string) error {
 		warn(c, "no sample was found: check --match, --start and --end")
 		return nil
 	}
+	if c.IsSet("compare") {
+		std.printf("tenant %s has all %d samples\n", c.String("compare"), got.Samples)
+		return nil
+	}
 	std.notef("Prometheus deletes the older blocks unless you start it with --storage.tsdb.path %s --storage.tsdb.retention.time 100y\n", shell.Word(dir))
 	return nil
+}
+
+// exportOptions returns the options without their clients.
+func exportOptions(c *cli.Context, std stdio, id, dir string) (export.Options, error) {
+	times, err := importRange(c)
+	if err != nil {
+		return export.Options{}, err
+	}
+	o := export.Options{
+		Tenant: id, Dir: dir, Identity: exportIdentity(c, id), StartMs: times[0], EndMs: times[1], NowMs: time.Now().UnixMilli(),
+		SkipIncomplete: c.Bool("skip-incomplete"), Notef: std.progress(c), Warn: func(text string) { warn(c, text) },
+	}
+	if !c.IsSet("start") {
+		o.StartMs = 0
+	}
+	if !c.IsSet("end") {
+		o.EndMs = max(o.NowMs, o.StartMs) + maxFutureMs
+	}
+	if c.IsSet("max-block-duration") {
+		length, err := model.ParseDuration(c.String("max-block-duration"))
+		if err != nil || time.Duration(length) < time.Hour {
+			return o, usageError(fmt.Errorf("--max-block-duration %q is not a duration of at least 1h, such as 24h", c.String("max-block-duration")))
+		}
+		o.MaxBlockMs = time.Duration(length).Milliseconds()
+	}
+	if c.IsSet("compare") && (c.String("compare") == id || c.String("compare") == "") {
+		return o, usageError(errors.New("--compare must name another tenant, such as the tenant that has imported the directory"))
+	}
+	if o.Selectors, err = importSelectors(c); err != nil {
+		return o, err
+	}
+	if len(o.Selectors) == 0 {
+		o.Selectors = [][]*labels.Matcher{nil}
+	}
+	return o, nil
+}
+
+// maxLostWarnings is the number of lost blocks that get a warning of their own.
+const maxLostWarnings = 10
+
+func warnOfLostBlocks(c *cli.Context, dir string, lost []export.Loss) {
+	for _, l := range lost[:min(len(lost), maxLostWarnings)] {
+		supply := fmt.Sprintf("the tenant cannot supply at least %d of its %d samples again", l.Missing, l.Samples)
+		if l.Missing == 0 {
+			supply = fmt.Sprintf("its time was exported again, but the tenant's samples have changed, and may lack some of its %d samples", l.Samples)
+		}
+		warn(c, fmt.Sprintf("lost: block %s from %s to %s is missing or damaged, and %s; if you have a copy of the block, put it into %s",
+			l.Block, l.Start.Format(time.RFC3339), l.End.Format(time.RFC3339), supply, dir))
+	}
+	if len(lost) > maxLostWarnings {
+		warn(c, fmt.Sprintf("lost: %s, which -o json lists", display.Plural(len(lost)-maxLostWarnings, "more block")))
+	}
 }
 
 // exportIdentity implements export.Options.Identity.
@@ -102,16 +151,28 @@ func exportIdentity(c *cli.Context, id string) string {
 	return text
 }
 
-// checkReadable fails at once if the node cannot be reached, or does not let the client read the tenant.
-func checkReadable(c *cli.Context, cl *client, id string) error {
-	r := getRequest(tenantPath(id))
-	r.query = url.Values{"consistency": {"local"}}
-	if cl.isTenant() {
-		r = getRequest("/api/v1/tenant")
-		r.tenant = id
+// exportClient returns a client for a tenant's samples. It fails at once if the node cannot be reached, or does not let
+// the client read the tenant.
+func exportClient(c *cli.Context, cl *client, id string) (*remote.Client, error) {
+	out := cl.remote(id)
+	if !cl.isTenant() {
+		r := getRequest(tenantPath(id))
+		r.query = url.Values{"consistency": {"local"}}
+		_, err := sendRequest(c, r)
+		return out, err
 	}
-	_, err := sendRequest(c, r)
-	return err
+	r := getRequest("/api/v1/tenant")
+	r.tenant = id
+	body, err := sendRequest(c, r)
+	if err != nil {
+		return nil, err
+	}
+	var identity struct{ Tenants []string }
+	if err := json.Unmarshal(body, &identity); err != nil {
+		return nil, fmt.Errorf("read the response from %s: %w", cl.where, err)
+	}
+	out.SharedToken = len(identity.Tenants) > 0
+	return out, nil
 }
 
 func exportFailure(err error) error {
@@ -119,6 +180,12 @@ func exportFailure(err error) error {
 	switch {
 	case errors.Is(err, export.ErrOtherContent):
 		f.Code, f.Next = exitUsage, "give a new directory, or the same tenant and flags to continue its export"
+	case errors.Is(err, export.ErrLongerBlocks):
+		f.Code, f.Next = exitUsage, "give a new directory for this --max-block-duration"
+	case errors.Is(err, export.ErrDiffers):
+		f.Next = "keep the exported tenant; import the directory into the other tenant again, and check that its retention keeps these samples"
+	case errors.Is(err, remote.ErrOlderNode):
+		f.Next = "use an upgraded node, or the same kind of token as the earlier runs"
 	case errors.As(err, new(*remote.IncompleteError)):
 		f.Next = "repeat the command once `muster cluster status` is healthy, or add --skip-incomplete; the finished blocks are kept"
 	case f.Next == "":

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"os/exec"
+	"strings"
 	"testing"
 	"time"
 
@@ -45,5 +46,24 @@ func TestARealPrometheusAnswersFromAnExportAsTheClusterDoes(t *testing.T) {
 		}
 		require.NotEmpty(t, results[0].Data.Result, expr)
 		require.Equal(t, results[0], results[1], expr)
+	}
+}
+
+func TestPromtoolDumpsAnExport(t *testing.T) {
+	t.Parallel()
+	testkit.Long(t)
+	program := testkit.Program(t, "promtool")
+	b := newBed(t, 1, 1)
+	b.cli(0, "tenant", "create", "a", "--out-of-order-window", "1d")
+	for hours := range time.Duration(20) {
+		b.write(0, "a", batch("m", 3, time.Now().Add(-hours*time.Hour).UnixMilli())...)
+	}
+	dir := t.TempDir()
+	for range 2 { // promtool must leave nothing that disturbs the next export
+		messages, _ := b.exportA(0, dir)
+		require.NotContains(t, messages, "warning")
+		out, err := exec.Command(program, "tsdb", "dump", dir).Output()
+		require.NoError(t, err)
+		require.Equal(t, 60, strings.Count(string(out), `__name__="m"`))
 	}
 }

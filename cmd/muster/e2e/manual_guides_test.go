@@ -42,6 +42,7 @@ func (b *bed) followGuide(text string) {
 	for _, file := range regexp.MustCompile("(?s)```yaml\n# (\\S+)\n(.*?)```").FindAllStringSubmatch(text, -1) {
 		pairs = append(pairs, file[1], b.save(file[1], file[2]))
 	}
+	text = strings.ReplaceAll(text, " && muster ", "\n    muster ") // each command must succeed anyway
 	steps := regexp.MustCompile(`(?m)^    (?:n(\d)\$ )?muster (.+?)(?: +[#>] .*)?$`).FindAllStringSubmatch(text, -1)
 	require.NotEmpty(b.t, steps)
 	var last, all string

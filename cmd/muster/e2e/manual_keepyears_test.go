@@ -13,7 +13,6 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 )
@@ -50,27 +49,46 @@ func TestExportsAndCopiesAsTheManualSays(t *testing.T) {
 	withHistory(t, 1, func(t *testing.T, b *historyBed) {
 		dir := t.TempDir()
 		local := strings.NewReplacer(" team-a.blocks -", " "+dir+"/team-a.blocks -", " to team-a.blocks", " to "+dir+"/team-a.blocks", " renamed.blocks", " "+dir+"/renamed.blocks",
-			" team-a.token", " "+dir+"/team-a.token", " node.snapshot", " "+dir+"/node.snapshot", " backup/", " "+dir+"/backup/", "10.0.0.1:19291", b.nodes[0].cfg.Write, " NAME", " test")
+			" team-a.token", " "+dir+"/team-a.token", "10.0.0.1:19291", b.nodes[0].cfg.Write)
 		b.cli(0, "tenant", "create", "team-a", "--out-of-order-window", "1d")
-		for _, tenant := range []string{"team-a", "default-tenant"} {
-			for _, age := range []time.Duration{3 * time.Hour, 0} {
-				b.write(0, tenant, sample{labels.FromStrings("__name__", "up", "job", "=1+1"), time.Now().Add(-age).UnixMilli(), 1})
-			}
+		for _, age := range []time.Duration{3 * time.Hour, 0} {
+			b.write(0, "team-a", sample{labels.FromStrings("__name__", "up", "job", "=1+1"), time.Now().Add(-age).UnixMilli(), 1})
 		}
 		b.cli(0, "settings", "set", "tenant_auth=token")
 		b.awaitListing()
 		require.NoError(t, os.WriteFile(filepath.Join(dir, "team-a.token"), []byte(b.newTenantToken("team-a", "--access", "read")), 0o600))
 		b.followGuide(local.Replace(readDoc(t, "docs/export.md")))
 		require.Contains(t, b.cli(0, "query", "-t", "shop", "-o", "csv", "count_over_time(up[1d])"), `,"'=1+1",2`)
+	})
+}
 
+func TestARunningNodeIsBackedUpAndRestoredAsTheManualSays(t *testing.T) {
+	withHistory(t, 1, func(t *testing.T, b *historyBed) {
+		const tenant, total = "default-tenant", `sum(count_over_time(up[1y])) or label_replace(count_over_time(up:sum[1y]), "of", "rule", "", "")`
+		dir := t.TempDir()
+		local := strings.NewReplacer(" node.snapshot", " "+dir+"/node.snapshot", " backup/", " "+dir+"/backup/")
 		saving, restoring, _ := strings.Cut(local.Replace(sectionOf(t, "docs/backup.md", "Back up a running node")), "To restore them")
+		b.write(0, tenant, sample{labels.FromStrings("__name__", "up"), time.Now().UnixMilli(), 1})
+		b.cli(0, "bucket", "import", "-t", tenant, blocksOfAges(t, []string{"up"}, 3, 20))
 		b.followGuide(saving)
+
+		b.cli(0, "rules", "apply", "-t", tenant, b.save("r.yml", "groups: [{name: g, rules: [{record: 'up:sum', expr: sum(up)}]}]"))
+		b.cli(0, "rules", "backfill", "-t", tenant, "--start", "now-21d", "--end", "now-1d")
+		time.Sleep(10 * time.Minute) // the rule's input ends
+		want := b.query(0, "-t", tenant, total)
+		require.Len(t, want, 2)
+		require.Equal(t, map[string]float64{"{}": 10}, b.query(0, "-t", tenant, "count_over_time(up:sum[1y] offset 1d)"))
 		require.NoError(t, os.Remove(filepath.Join(dir, "node.snapshot")))
 		b.followGuide(saving)
 		b.stop(0)
-		fresh := slottedBed(t, 1, 1, fewSlots, func(c *server.Config) { c.Bucket = bucketConfig(t.TempDir()) })
-		fresh.followGuide(restoring)
-		require.Contains(t, fresh.cli(0, "query", "-t", "default-tenant", "count_over_time(up[1d])"), "  2")
+
+		fresh := b.spare()
+		b.nodes[fresh].cfg.Bucket = bucketConfig(t.TempDir())
+		b.start(fresh)
+		b.cli(fresh, "cluster", "init", "--name", "another", "--replication-factor", "1")
+		name := strings.Fields(b.cli(fresh, strings.Fields(matchIn(t, restoring, "`muster (.*?)`"))...))[1]
+		b.followGuide(strings.NewReplacer(" NAME", " "+name, "    muster", fmt.Sprintf("    n%d$ muster", fresh+1)).Replace(restoring))
+		require.Equal(t, want, b.query(fresh, "-t", tenant, total))
 	})
 }
 

@@ -94,7 +94,7 @@ func TestLongTermStorageAsTheManualSetsItUp(t *testing.T) {
 	})
 	p.send(sample{series, now.UnixMilli(), 7})
 	p.cli(0, "tenant", "export", "team-a", p.dir+"/export")
-	require.Contains(t, p.shell("mkdir export/wal; promtool tsdb dump export"), fmt.Sprintf("%s 7 %d\n", series, now.UnixMilli()))
+	require.Contains(t, p.shell("promtool tsdb dump export"), fmt.Sprintf("%s 7 %d\n", series, now.UnixMilli()))
 }
 
 func newPageFollower(t *testing.T) *pageFollower {

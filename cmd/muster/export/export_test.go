@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/klauspost/compress/snappy"
@@ -29,7 +30,7 @@ const (
 	scrapeMs  = hour / 6
 )
 
-// oneSeries is a node whose only series has a sample every scrapeMs in some inclusive time ranges.
+// oneSeries is a node of release 0.8.0 whose only series has a sample every scrapeMs in some inclusive time ranges.
 type oneSeries [][2]int64
 
 func (s oneSeries) between(mint, maxt int64) (times []int64) {
@@ -44,20 +45,23 @@ func (s oneSeries) between(mint, maxt int64) (times []int64) {
 }
 
 func (s oneSeries) send(_ context.Context, path string, query url.Values, body []byte) (*http.Response, error) {
-	out, err := s.names(query), error(nil)
+	if strings.HasPrefix(path, "/api/v1/export/") {
+		return &http.Response{StatusCode: http.StatusNotFound, Body: http.NoBody}, nil
+	}
+	out, err := s.series(query), error(nil)
 	if path == "/api/v1/read" {
 		out, err = s.read(body)
 	}
 	return &http.Response{StatusCode: http.StatusOK, Header: http.Header{"Muster-Complete": {"true"}}, Body: io.NopCloser(bytes.NewReader(out))}, err
 }
 
-func (s oneSeries) names(query url.Values) []byte {
+func (s oneSeries) series(query url.Values) []byte {
 	start, _ := strconv.ParseFloat(query.Get("start"), 64)
 	end, _ := strconv.ParseFloat(query.Get("end"), 64)
 	if len(s.between(int64(start*1000), int64(end*1000))) == 0 {
 		return []byte(`{"data":[]}`)
 	}
-	return []byte(`{"data":["up"]}`)
+	return []byte(`{"data":[{"__name__":"up"}]}`)
 }
 
 func (s oneSeries) read(body []byte) ([]byte, error) {

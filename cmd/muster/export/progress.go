@@ -22,12 +22,17 @@ const (
 	progressName = "muster-export.json"
 	// unfinishedSuffix is Prometheus' suffix for a block that is being written.
 	unfinishedSuffix = ".tmp-for-creation"
-	// lateMs is the age up to which the next run reads a time again, because more samples may arrive.
-	lateMs = 2 * hour
+	// walName is an empty directory, without which promtool does not open the blocks.
+	walName = "wal"
+	// damagedName is the directory for damaged blocks, which readers do not open.
+	damagedName = "damaged"
 )
 
 // ErrOtherContent indicates that a directory cannot receive an export.
 var ErrOtherContent = errors.New("the directory has other content")
+
+// ErrLongerBlocks indicates that earlier runs have written blocks that exceed Options.MaxBlockMs.
+var ErrLongerBlocks = errors.New("the directory has longer blocks")
 
 // Skipped is a time range whose samples may be incomplete. The end is exclusive.
 type Skipped struct {
@@ -59,11 +64,16 @@ func joinSkipped(all []Skipped) []Skipped {
 type part struct {
 	StartMs int64 `json:"start_ms"`
 	EndMs   int64 `json:"end_ms"`
-	// OpenMs is the first time that the next run reads again. It is after EndMs if there is none.
-	OpenMs  int64     `json:"open_ms"`
-	Block   ulid.ULID `json:"block,omitzero"`
-	Samples uint64    `json:"samples,omitzero"`
-	Skipped []Skipped `json:"skipped,omitempty"`
+	// OpenMs is the first time that no run has read completely after lateMs. It is after EndMs if there is none.
+	OpenMs int64 `json:"open_ms"`
+	// Stamp is the remote.Stamp.Digest of the samples that the block includes, or "".
+	Stamp string    `json:"stamp,omitzero"`
+	Block ulid.ULID `json:"block,omitzero"`
+	contents
+	// LastMs is the time of the block's last sample. Release 0.8.0 omits it, and checkBlocks adds it.
+	LastMs  *int64      `json:"last_ms,omitempty"`
+	Skipped []Skipped   `json:"skipped,omitempty"`
+	Lost    []lostBlock `json:"lost,omitempty"`
 }
 
 // progress is the content of the file progressName.
@@ -71,6 +81,10 @@ type progress struct {
 	Identity string `json:"identity"`
 	// StartMs is the earliest start of all runs.
 	StartMs int64 `json:"start_ms"`
+	// MaxBlockMs is the last Options.MaxBlockMs that was not 0.
+	MaxBlockMs int64 `json:"max_block_ms,omitzero"`
+	// TenantLabel states whether the series have the tenant label added. Release 0.8.0 omits it.
+	TenantLabel remote.LabelMode `json:"tenant_label,omitzero"`
 	// Parts is sorted by time.
 	Parts []part `json:"parts"`
 	// Unlisted is a block that no part lists yet, or any longer.
@@ -117,8 +131,35 @@ func (p *progress) load(o Options) error {
 		return fmt.Errorf("%w: %s has the export of %s", ErrOtherContent, o.Dir, p.Identity)
 	}
 	p.StartMs = min(p.StartMs, o.StartMs)
-	p.Parts = slices.DeleteFunc(p.Parts, func(one part) bool { return one.Block.IsZero() })
-	return p.removeUnlisted()
+	p.Parts = slices.DeleteFunc(p.Parts, func(one part) bool { return one.Block.IsZero() && one.Stamp == "" && len(one.Lost) == 0 })
+	for i := range p.Parts {
+		p.Parts[i].Skipped = nil // this run tries these times again
+	}
+	if err := p.removeUnlisted(); err != nil {
+		return err
+	}
+	return os.MkdirAll(filepath.Join(o.Dir, walName), 0o750)
+}
+
+// limitBlocks applies Options.MaxBlockMs. It shortens the parts that reach too far, unless they have samples there.
+func (p *progress) limitBlocks(maxMs int64) error {
+	if maxMs == 0 {
+		return nil
+	}
+	for i := range p.Parts {
+		one := &p.Parts[i]
+		end := endOfWindow(one.StartMs, maxMs)
+		if one.EndMs <= end {
+			continue
+		}
+		if len(one.Lost) > 0 || (!one.Block.IsZero() && *one.LastMs > end) {
+			return fmt.Errorf("%w: the block from %s in %s reaches beyond %s", ErrLongerBlocks, remote.TimeText(one.StartMs), p.dir.Name(), remote.TimeText(end+1))
+		}
+		one.EndMs = end
+		one.OpenMs = min(one.OpenMs, end+1)
+	}
+	p.MaxBlockMs = maxMs
+	return nil
 }
 
 func (p *progress) save() error {
@@ -147,20 +188,29 @@ func (p *progress) begin(id ulid.ULID) error {
 
 // put records a finished part. It replaces the part with the same start, whose samples it must include.
 func (p *progress) put(done part) error {
-	p.Unlisted = ulid.ULID{}
-	i, found := slices.BinarySearchFunc(p.Parts, done.StartMs, func(one part, ms int64) int { return cmp.Compare(one.StartMs, ms) })
-	if !found {
+	var replaced ulid.ULID
+	if i, found := p.find(done.StartMs); found && p.Parts[i].Block != done.Block {
+		replaced = p.Parts[i].Block
+	}
+	return p.putWithout(done, replaced)
+}
+
+// putWithout records a part, and then removes a block whose samples the part includes. The block may be zero.
+func (p *progress) putWithout(done part, merged ulid.ULID) error {
+	if i, found := p.find(done.StartMs); found {
+		p.Parts[i] = done
+	} else {
 		p.Parts = slices.Insert(p.Parts, i, done)
-		return p.save()
 	}
-	if p.Parts[i].Block != done.Block {
-		p.Unlisted = p.Parts[i].Block
-	}
-	p.Parts[i] = done
-	if err := p.save(); err != nil {
+	p.Unlisted = merged
+	if err := p.save(); err != nil || merged.IsZero() {
 		return err
 	}
 	return p.removeUnlisted()
+}
+
+func (p *progress) find(startMs int64) (int, bool) {
+	return slices.BinarySearchFunc(p.Parts, startMs, func(one part, ms int64) int { return cmp.Compare(one.StartMs, ms) })
 }
 
 func (p *progress) result() (out Result) {

@@ -10,15 +10,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
-	"slices"
-	"strconv"
 	"strings"
 	"time"
-
-	"github.com/prometheus/common/model"
-	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/muster-metrics/muster/api/cause"
 )
@@ -29,7 +25,24 @@ type Client struct {
 	Send func(ctx context.Context, path string, query url.Values, body []byte) (*http.Response, error)
 	// Refusal converts a response with an error status.
 	Refusal func(status int, body []byte) error
+	// TenantLabel determines whether the series get the tenant label.
+	TenantLabel LabelMode
+	// SharedToken is true if the token covers several tenants.
+	SharedToken bool
 }
+
+// A LabelMode determines whether a node adds the tenant label to the series.
+type LabelMode string
+
+// The modes. Nodes up to release 0.8.0 support only LabelByToken.
+const (
+	LabelByToken LabelMode = "" // added for a token that covers several tenants
+	LabelAdded   LabelMode = "add"
+	LabelOmitted LabelMode = "omit"
+)
+
+// ErrOlderNode indicates that the node runs a release without the requested feature.
+var ErrOlderNode = errors.New("the node runs release 0.8.0 or older")
 
 // IncompleteError is the reason why a response may lack samples of an inclusive time range in Unix milliseconds.
 type IncompleteError struct {
@@ -65,8 +78,10 @@ type call struct {
 	mint, maxt int64
 	// tolerant is true if the caller handles an incomplete response, which is then consumed and not repeated.
 	tolerant bool
+	// optional is true if older releases lack the path.
+	optional bool
 	// consume reads a successful response. It must discard anything from an earlier attempt.
-	consume func(io.Reader) error
+	consume func(http.Header, io.Reader) error
 }
 
 // do sends a call, and repeats it while its failure may pass.
@@ -89,13 +104,21 @@ func (c *Client) do(ctx context.Context, one call) error {
 func (c *Client) attempt(ctx context.Context, one call) (mayPass bool, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	resp, err := c.Send(ctx, one.path, one.query, one.body)
+	query := url.Values{}
+	maps.Copy(query, one.query)
+	if c.TenantLabel != LabelByToken {
+		query.Set("tenant_label", string(c.TenantLabel))
+	}
+	resp, err := c.Send(ctx, one.path, query, one.body)
 	if err != nil {
 		return true, err
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
 		return c.refused(resp, one)
+	}
+	if err := c.checkLabelMode(resp.Header); err != nil {
+		return false, err
 	}
 	var incomplete error
 	if reason := incompleteReason(resp.Header); reason != "" {
@@ -104,10 +127,22 @@ func (c *Client) attempt(ctx context.Context, one call) (mayPass bool, _ error) 
 	if incomplete != nil && !one.tolerant {
 		return false, incomplete
 	}
-	if err := one.consume(resp.Body); err != nil {
+	if err := one.consume(resp.Header, resp.Body); err != nil {
 		return !errors.Is(err, errSpool), err
 	}
 	return false, incomplete
+}
+
+// checkLabelMode returns an error if the node has ignored the mode, and the token has the opposite effect.
+func (c *Client) checkLabelMode(h http.Header) error {
+	switch {
+	case h.Get("Muster-Tenant-Label") == string(c.TenantLabel):
+	case c.TenantLabel == LabelOmitted && c.SharedToken:
+		return fmt.Errorf("%w, and adds the tenant label for a token that covers several tenants", ErrOlderNode)
+	case c.TenantLabel == LabelAdded && !c.SharedToken:
+		return fmt.Errorf("%w, and adds the tenant label only for a token that covers several tenants", ErrOlderNode)
+	}
+	return nil
 }
 
 func incompleteReason(h http.Header) string {
@@ -128,6 +163,8 @@ func (c *Client) refused(resp *http.Response, one call) (mayPass bool, _ error) 
 	var problem struct{ ErrorType, Error string }
 	_ = json.Unmarshal(body, &problem) // a proxy may have responded
 	switch status := resp.StatusCode; {
+	case status == http.StatusNotFound && one.optional:
+		return false, ErrOlderNode
 	case status == http.StatusUnprocessableEntity || status == http.StatusGatewayTimeout || problem.ErrorType == "timeout":
 		return false, fmt.Errorf("%w: %w", errTooLarge, c.Refusal(status, body))
 	case problem.ErrorType == "unavailable":
@@ -135,51 +172,4 @@ func (c *Client) refused(resp *http.Response, one call) (mayPass bool, _ error) 
 	default:
 		return status == http.StatusTooManyRequests || status >= http.StatusInternalServerError, c.Refusal(status, body)
 	}
-}
-
-// lookup returns up to limit values of a label in the selected series, or their label names if name is "". The strings may
-// also come from series of neighboring times. With an IncompleteError, it returns the strings that are available.
-func (c *Client) lookup(ctx context.Context, name string, selector []*labels.Matcher, mint, maxt int64, limit int) ([]string, error) {
-	seconds := func(ms int64) []string { return []string{strconv.FormatFloat(float64(ms)/1000, 'f', 3, 64)} }
-	texts := make([]string, len(selector))
-	for i, m := range selector {
-		texts[i] = m.String()
-	}
-	var response struct{ Data, Warnings []string }
-	one := call{
-		path: "/api/v1/labels", mint: mint, maxt: maxt, tolerant: true,
-		query: url.Values{
-			"match[]": {"{" + strings.Join(texts, ",") + "}"}, "start": seconds(mint), "end": seconds(maxt),
-			"limit": {strconv.Itoa(limit)}, "partial_response": {"true"},
-		},
-		consume: func(body io.Reader) error {
-			return json.NewDecoder(io.LimitReader(body, maxJSONBytes)).Decode(&response)
-		},
-	}
-	if name != "" {
-		one.path = "/api/v1/label/" + url.PathEscape(model.EscapeName(name, model.ValueEncodingEscaping)) + "/values"
-	}
-	err := c.do(ctx, one)
-	if incomplete, ok := errors.AsType[*IncompleteError](err); ok && len(response.Warnings) > 0 {
-		incomplete.Reason = response.Warnings[len(response.Warnings)-1]
-	}
-	return response.Data, err
-}
-
-// MayHaveSeries reports whether a selector may match a series in an inclusive time range. The error is an IncompleteError
-// only if it has found none.
-func (c *Client) MayHaveSeries(ctx context.Context, selector []*labels.Matcher, mint, maxt int64) (bool, error) {
-	names, err := c.lookup(ctx, model.MetricNameLabel, withName(selector), mint, maxt, 1)
-	if len(names) > 0 || errors.Is(err, errTooLarge) {
-		return true, nil
-	}
-	return false, err
-}
-
-// withName adds a matcher that does not match the empty label set, unless the selector has one.
-func withName(selector []*labels.Matcher) []*labels.Matcher {
-	if slices.ContainsFunc(selector, func(m *labels.Matcher) bool { return !m.Matches("") }) {
-		return selector
-	}
-	return append(slices.Clip(selector), labels.MustNewMatcher(labels.MatchNotEqual, model.MetricNameLabel, ""))
 }

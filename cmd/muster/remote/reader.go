@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"regexp"
 	"slices"
 	"strings"
@@ -34,6 +35,8 @@ type Reader struct {
 	// Skip, if set, is called for each incomplete time range instead of failing the read. The samples that are
 	// available are still read.
 	Skip func(*IncompleteError)
+	// Stamp, if set, must cover the times that are read. Its digest is cleared unless every response confirms it.
+	Stamp *Stamp
 }
 
 type part struct {
@@ -90,10 +93,17 @@ func (r *Reader) readRange(ctx context.Context, to *Spool, matchers []*labels.Ma
 		return err
 	}
 	before := to.Mark()
-	err = r.client.do(ctx, call{
-		path: "/api/v1/read", body: snappy.Encode(nil, body), mint: mint, maxt: maxt, tolerant: r.Skip != nil,
-		consume: func(response io.Reader) error { return to.add(response) },
-	})
+	one := call{path: "/api/v1/read", body: snappy.Encode(nil, body), mint: mint, maxt: maxt, tolerant: r.Skip != nil}
+	if r.Stamp != nil && r.Stamp.Digest != "" {
+		one.query = r.Stamp.query()
+	}
+	one.consume = func(h http.Header, response io.Reader) error {
+		if r.Stamp != nil && h.Get(stampHeader) != r.Stamp.Digest {
+			r.Stamp.Digest = ""
+		}
+		return to.add(response)
+	}
+	err = r.client.do(ctx, one)
 	incomplete, ok := errors.AsType[*IncompleteError](err)
 	switch {
 	case !ok || r.Skip == nil:

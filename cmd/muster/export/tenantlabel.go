@@ -1,0 +1,78 @@
+package export
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/muster-metrics/muster/cmd/muster/remote"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
+)
+
+// chooseLabelMode makes the client return the series as the directory has them. Release 0.8.0 added the tenant label for
+// a token that covers several tenants, and dropping it would split every series. The name is "" for an older node.
+func (x *exporter) chooseLabelMode(ctx context.Context, name string) error {
+	p := x.progress
+	switch {
+	case p.result().Blocks == 0 && name == "" && x.Client.SharedToken:
+		p.TenantLabel = remote.LabelAdded
+	case p.result().Blocks == 0:
+		p.TenantLabel = remote.LabelOmitted
+	case p.TenantLabel == remote.LabelByToken && name != "":
+		added, err := x.hasAddedLabel(ctx, name)
+		if err != nil {
+			return err
+		}
+		p.TenantLabel = remote.LabelOmitted
+		if added {
+			p.TenantLabel = remote.LabelAdded
+		}
+	}
+	x.Client.TenantLabel = p.TenantLabel
+	if p.TenantLabel == remote.LabelAdded || (p.TenantLabel == remote.LabelByToken && x.Client.SharedToken) {
+		x.Warn(fmt.Sprintf("the series in %s get the tenant label, which releases up to 0.8.0 add for a token that covers several tenants: "+
+			"for the tenant's own labels, export to a new directory through a node of a later release", x.Dir))
+	}
+	return p.save()
+}
+
+// hasAddedLabel reports whether earlier runs have added the tenant label. If the tenant writes the same label itself,
+// they have renamed it, so the label with the next prefix decides.
+func (x *exporter) hasAddedLabel(ctx context.Context, name string) (bool, error) {
+	x.Client.TenantLabel = remote.LabelOmitted
+	for ; ; name = "exported_" + name {
+		inBlocks, err := x.blocksHaveLabel(ctx, name)
+		if err != nil || !inBlocks {
+			return false, err
+		}
+		own := []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, name, x.Tenant)}
+		written, err := x.Client.MayHaveSeries(ctx, own, x.progress.StartMs, x.EndMs)
+		if err != nil && !isIncomplete(err) {
+			return false, err
+		}
+		if !written {
+			return true, nil
+		}
+	}
+}
+
+// blocksHaveLabel reports whether a series in the directory has a label whose value is the tenant's ID.
+func (x *exporter) blocksHaveLabel(ctx context.Context, name string) (bool, error) {
+	for _, p := range x.progress.Parts {
+		if p.Block.IsZero() {
+			continue
+		}
+		index, err := blockdir.OpenIndex(x.blockDir(p.Block))
+		if err != nil {
+			return false, err
+		}
+		series, err := index.Postings(ctx, name, x.Tenant)
+		found := err == nil && series.Next()
+		if err := errors.Join(err, index.Close()); err != nil || found {
+			return found, err
+		}
+	}
+	return false, nil
+}
