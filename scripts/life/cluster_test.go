@@ -287,8 +287,13 @@ func copyDir(from, to string) error {
 // try runs a CLI command once over a node's Unix socket, and returns its standard
 // output.
 func (c *cluster) try(n *node, args ...string) (string, error) {
+	return c.tryUntil(context.Background(), n, args...)
+}
+
+// tryUntil is like try, and interrupts the command when the context ends.
+func (c *cluster) tryUntil(ctx context.Context, n *node, args ...string) (string, error) {
 	var out, messages bytes.Buffer
-	ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	if code := cli.Run(ctx, slices.Concat([]string{"muster"}, args, []string{"--data-dir", n.cfg.DataDir}), &out, &messages); code != 0 {
 		return out.String(), fmt.Errorf("exit code %d on %s: %s%s", code, n, &messages, &out)

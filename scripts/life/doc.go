@@ -93,7 +93,10 @@
 //     no refused value; results that warn of a drop, power cut or loss lack only samples that it can
 //     have destroyed; a loss names only tenants that it can affect, and ends within 15 minutes;
 //     only a full disk causes a drop; no valid sample is refused; no node logs more than 2,000
-//     lines per hour.
+//     lines per hour; complete label lookups have every name and value of the range's series.
+//   - after each export of the tenant with imports, which is repeated into one directory at random times and through
+//     random nodes: the directory has every acknowledged sample once, except in skipped ranges, and no fewer samples
+//     than before, unless the test has removed a block.
 //   - on nodes that read the bucket: complete results also have the expired and the imported samples; results
 //     become complete after the faults, except for the times of a loss or power cut; the last four hours
 //     can be read while the gateway is down.
@@ -165,7 +168,7 @@
 //
 // In make mutations, TestSabotageIsCaught breaks quorum counting, repair, uploads, the warning about
 // dropped blocks, early compaction, the check of the gateway's blocks, the claim on the bucket, the search for missing
-// blocks, the takeover of rule groups and the status of links in turn, and expects the matching check to fail.
+// blocks, the takeover of rule groups, the status of links, label lookups and exports in turn, and expects the matching check to fail.
 // TestSabotagedAlertingIsCaught does the same for the checks of alerts and of the calm mode,
 // TestTheModelNeedsEachRule for the rules that the model in cluster/health checks, and
 // TestEachSafeguardHasATest for the safeguards of sweeps and of the read index.

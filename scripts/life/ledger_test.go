@@ -43,6 +43,8 @@ type expectation struct {
 	imported bool
 	// hidden forbids deleted samples.
 	hidden bool
+	// skipped reports whether the samples of a time may be missing. It may be nil.
+	skipped func(at int64) bool
 }
 
 // compare returns an error if an expected sample has too few replicas, or if a stored sample was
@@ -61,6 +63,9 @@ func (t *tenant) compare(samples found, want expectation) (checked int, err erro
 		}
 		due := s.acked != 0 && s.acked < want.ackedBefore && s.at > want.from && s.at <= want.to &&
 			(want.complete || !s.atRisk) && (want.imported || !s.imported)
+		if due && want.skipped != nil {
+			due = !want.skipped(s.at)
+		}
 		copies := 1
 		if want.replicated {
 			copies = int(s.copies)

@@ -99,6 +99,8 @@ func TestLife(t *testing.T) {
 		c.startTenants()
 		stopQueries := c.queryContinuously(rand.New(rand.NewPCG(*seedFlag, 1)))
 		defer stopQueries()
+		exports, stopExports := c.exportContinuously(c.tenants[1], rand.New(rand.NewPCG(*seedFlag, 6)))
+		defer stopExports()
 		x := &chaos{cluster: c, random: rand.New(rand.NewPCG(*seedFlag, 0)), longest: time.Hour, pause: time.Hour, deletesSeries: slices.Contains(names, "series")}
 		var first gauges
 		if *daysFlag == 0 {
@@ -140,6 +142,8 @@ func TestLife(t *testing.T) {
 			c.awaitManaged()
 		}
 		c.awaitHistory(c.tenants...)
+		stopExports()
+		exports.finish(c.historyNode())
 		if *daysFlag > 1 {
 			last := c.measure()
 			c.t.Logf("seed %d, after a day: %v", *seedFlag, first)

@@ -34,6 +34,7 @@ func (c *cluster) queryContinuously(random *rand.Rand) (stop func() queryCounts)
 	ctx, cancel := context.WithCancel(c.t.Context())
 	history := rand.New(rand.NewPCG(*seedFlag, 3))
 	graphs := rand.New(rand.NewPCG(*seedFlag, 4))
+	lookups := rand.New(rand.NewPCG(*seedFlag, 5))
 	var counts queryCounts
 	var running sync.WaitGroup
 	running.Go(func() {
@@ -53,6 +54,8 @@ func (c *cluster) queryContinuously(random *rand.Rand) (stop func() queryCounts)
 				counts.checked++
 			}
 			tenants[graphs.IntN(len(tenants))].refreshGraph(up[0]) // one node, so that its cache is warm
+			lookupEnd := time.Now().Add(-time.Duration(lookups.Int64N(int64(maxLateness))))
+			tenants[lookups.IntN(len(tenants))].checkLookups(up[lookups.IntN(len(up))], lookupEnd.Add(-maxLateness), lookupEnd)
 			up = slices.DeleteFunc(up, func(n *node) bool { return !c.readsBucket(n) })
 			if len(up) > 0 {
 				end := time.Now().Add(-time.Duration(history.Int64N(int64(time.Since(testkit.Epoch)))))

@@ -20,7 +20,7 @@ func TestSabotageIsCaught(t *testing.T) {
 	for name, bug := range map[string]struct{ file, correct, broken, actions, failure string }{
 		"one copy counts as a quorum": {
 			"ingest/quorum/tracker.go", "quorum: uint8(quorum)", "quorum: min(1, uint8(quorum))",
-			strings.Repeat("partition,", 30) + "partition", "FAILED: a (complete result|cached graph) from n. differs from the ledger: .* acknowledged samples",
+			strings.Repeat("partition,", 30) + "partition", "FAILED: a (complete result|cached graph|repeated export) from n. differs from the ledger: .* acknowledged samples",
 		},
 		"the healer fetches nothing": {
 			"cluster/repair/healer.go", "h.fetchAll(ctx, st, slices.Sorted(maps.Keys(minutes)),", "h.fetchAll(ctx, st, nil,",
@@ -28,7 +28,7 @@ func TestSabotageIsCaught(t *testing.T) {
 		},
 		"queries hide a drop": {
 			"api/prom/tenantread.go", "i.checkDrops(v, t, now)", "",
-			strings.Repeat("space,", 11) + "space", "FAILED: a (complete result|cached graph) from n. differs from the ledger: .* acknowledged samples",
+			strings.Repeat("space,", 11) + "space", "FAILED: a (complete result|cached graph|repeated export) from n. differs from the ledger: .* acknowledged samples",
 		},
 		"no head is compacted for memory": {
 			"ingest/admit/memoryguard.go", "if m.heads != nil {", "if false {",
@@ -40,7 +40,7 @@ func TestSabotageIsCaught(t *testing.T) {
 		},
 		"reads of the bucket skip the proof": {
 			"api/history/read.go", "return p.noteUnserved(append(unserved, gone...), s.failure())", "return s.failure()",
-			strings.Repeat("gateway,", 11) + "gateway", "FAILED: a (complete result|cached graph) from n. differs from the ledger: .* acknowledged samples",
+			strings.Repeat("gateway,", 11) + "gateway", "FAILED: a (complete result|cached graph|repeated export) from n. differs from the ledger: .* acknowledged samples",
 		},
 		"a takeover skips the missed evaluations": {
 			"cluster/ruler/takeover.go", "w.last = steps[len(steps)-1].at", "w.last = began",
@@ -56,7 +56,7 @@ func TestSabotageIsCaught(t *testing.T) {
 		},
 		"a vanished block is forgotten": {
 			"ship/losses.go", "if a.counts(&b) && ", "if false && ",
-			"vanish", "FAILED: a (complete result|cached graph) from n. differs from the ledger",
+			"vanish", "FAILED: a (complete result|cached graph|repeated export) from n. differs from the ledger",
 		},
 		"the status ignores broken links": {
 			"cluster/health/impaired.go", ":= faultyLinks(running)", ":= faultyLinks(nil)",
@@ -69,6 +69,19 @@ func TestSabotageIsCaught(t *testing.T) {
 		"the shortest keep applies instead of the first match": {
 			"cluster/state/seriesretention.go", "if earlier.GetKeepMs() <= rules[i].GetKeepMs() ||", "if true ||",
 			"keep", "FAILED: .* differs from the ledger: .* acknowledged samples",
+		},
+		"label lookups ignore late samples": {
+			"tsdb/headlabels.go", "if !hasLateSamples(q.db.Head(), q.mint, q.maxt) {\n\t\t\tfound, notes, err = q.ChunkQuerier.LabelValues(",
+			"if true {\n\t\t\tfound, notes, err = q.ChunkQuerier.LabelValues(",
+			"none", "FAILED: a label lookup from n. lacks",
+		},
+		"an export trusts its finished times": {
+			"cmd/muster/export/export.go", `if stamp.Digest != "" && stamp.Digest == p.Stamp {`, "if p.OpenMs > p.EndMs && len(p.Lost) == 0 {",
+			"stop,stop,stop", "FAILED: a repeated export from n. differs from the ledger: .* acknowledged samples",
+		},
+		"an export trusts its blocks": {
+			"cmd/muster/export/losses.go", "case isLoss(err):", "case isLoss(err) && p.Stamp != \"\":\n\t\t\tcase isLoss(err):",
+			strings.Repeat("stop,", 11) + "stop", "FAILED: a repeated export from n. differs from the ledger: it reports",
 		},
 		"the shipper sees no blocks": {
 			"ship/shipper.go", "sources := s.cfg.Sources()", "sources := s.cfg.Sources()[:0]",
