@@ -21,8 +21,8 @@ const (
 	PartialCheckpointMetric = "muster_rule_group_partly_evaluated"
 )
 
-// maxCheckpointAge is the longest outage after which a group continues, instead of starting anew.
-const maxCheckpointAge = 25 * time.Hour
+// MaxCheckpointAge is the longest outage after which a group continues, instead of starting anew.
+const MaxCheckpointAge = 25 * time.Hour
 
 func (k Key) checkpointLabels(metric string) labels.Labels {
 	return labels.FromStrings(model.MetricNameLabel, metric, "group", k.Group, "namespace", k.Namespace)
@@ -52,7 +52,7 @@ func (w *worker) readHistory(ctx context.Context, began time.Time) (history, err
 	}
 	keepsFiring := slices.ContainsFunc(w.group.rules, func(r *rule) bool { return r.spec.KeepFiringFor > 0 })
 	if recent.complete == 0 || keepsFiring {
-		all, _ := w.readCheckpoints(ctx, began.Add(-maxCheckpointAge)) // unavailable old samples must not stop the group
+		all, _ := w.readCheckpoints(ctx, began.Add(-MaxCheckpointAge)) // unavailable old samples must not stop the group
 		if len(all.steps) >= len(recent.steps) {
 			return all, nil
 		}

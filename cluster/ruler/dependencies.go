@@ -23,7 +23,10 @@ type selector struct {
 	// reach is the sum of the ranges and offsets that apply to it.
 	reach time.Duration
 	// offset is the least age of the samples that it reads.
-	offset  time.Duration
+	offset time.Duration
+	// shift is the sum of its offsets, which may be negative. at is the timestamp in its @ modifier, or nil.
+	shift   time.Duration
+	at      *int64
 	inRange bool
 	inOr    bool
 	// negated is true if a lack of its samples can only add results.
@@ -48,6 +51,9 @@ func selectorsOf(expr parser.Expr) (all []selector) {
 				s.reach += outer.Range + outer.OriginalOffset
 				offset += outer.OriginalOffset
 				pinned = pinned || outer.Timestamp != nil || outer.StartOrEnd != 0
+				if outer.Timestamp != nil && outer.StartOrEnd == 0 {
+					s.at = outer.Timestamp
+				}
 			case *parser.BinaryExpr:
 				s.inOr = s.inOr || outer.Op == parser.LOR
 				s.negated = s.negated || (outer.Op == parser.LUNLESS && vector.PosRange.Start >= outer.RHS.PositionRange().Start)
@@ -57,6 +63,13 @@ func selectorsOf(expr parser.Expr) (all []selector) {
 		}
 		if !pinned {
 			s.offset = max(offset, 0)
+		}
+		if vector.Timestamp != nil && vector.StartOrEnd == 0 {
+			s.at = vector.Timestamp
+		}
+		s.shift = offset
+		if vector.Smoothed { // it interpolates towards the next sample
+			s.shift -= time.Millisecond
 		}
 		all = append(all, s)
 		return nil

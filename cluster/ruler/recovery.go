@@ -79,7 +79,7 @@ func (w *worker) retry(ctx context.Context, failure error, try func(context.Cont
 // isOutdated reports whether a failing evaluation should be given up. A change of the group may remove the cause.
 func (w *worker) isOutdated() bool {
 	g := w.group
-	tooOld := w.cfg.Now().Sub(w.progress.due) > 2*max(MaxCatchUp, g.Interval())
+	tooOld := w.cfg.Now().Sub(w.progress.due) > g.MaxLag()
 	return tooOld || !g.matches(w.definition(w.cfg.State(), w.key), g.options)
 }
 

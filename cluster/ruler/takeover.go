@@ -48,6 +48,7 @@ func (w *worker) takeOver(ctx context.Context) error {
 	if len(steps) == 0 {
 		w.last = began
 		w.joinWaiting()
+		w.reportIncident() // without a checkpoint, only the lag shows a backfill where the group begins
 		return nil
 	}
 	w.last = steps[len(steps)-1].at

@@ -209,6 +209,9 @@ func (w *worker) idle(ctx context.Context, due time.Time) error {
 	return sleep(ctx, min(due.Sub(w.cfg.Now()), pause), w.changes)
 }
 
+// MaxLag returns the lag at which an owner gives up an evaluation of the group.
+func (d Definition) MaxLag() time.Duration { return 2 * max(MaxCatchUp, d.Interval()) }
+
 func (w *worker) allowedOverrun() time.Duration {
 	return min(max(w.cfg.Timing.Stretch(maxOwnDelay), w.missed), maxOverrun)
 }
