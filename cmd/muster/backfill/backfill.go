@@ -1,12 +1,16 @@
-// Package backfill evaluates recording rules for a past time range, and writes the missing results as blocks.
+// Package backfill evaluates recording rules for a past time range, compares the stored results with them, and writes the
+// missing results as blocks.
 //
 // The rules run in this process, on raw samples from remote reads, because the query API's JSON cannot represent
 // native histograms exactly. A rule thus also reads the results that earlier rules have not imported yet. Results have the
-// timestamps that the cluster gives to their group.
+// timestamps that the cluster gives to their group, and end before the first time that the cluster will still evaluate.
+//
+// A rule's parents are the rules whose results it may read. Its siblings are the rules that may record the same series.
 package backfill
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -17,51 +21,58 @@ import (
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/muster-metrics/muster/api/prom/estimate"
+	"github.com/muster-metrics/muster/api/rules"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cmd/muster/remote"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
 const (
-	// blockMs is the length of a block, whose results stay in memory until it is written.
-	blockMs = state.Day
-	// maxSamples limits the samples that one evaluation holds. Each takes 16 bytes.
+	// blockMs is the length of a block, unless its results exceed maxUnwrittenBytes of memory.
+	blockMs           = state.Day
+	maxUnwrittenBytes = 64 << 20
+	// maxSamples limits the samples that one query holds. Each takes 16 bytes.
 	maxSamples = 10_000_000
 )
 
-// Options describes a backfill. All fields but Expired are required.
+// Options describes a backfill. All fields but Expired and OldestMs are required.
 type Options struct {
 	Client *remote.Client
+	// Groups returns the state of the tenant's groups, and a cluster time from before its request.
+	Groups func(context.Context) (all []rules.GroupSummary, askedMs int64, err error)
 	// Rules is a result of Plan.
 	Rules []*Rule
 	// Dir is an empty directory for the blocks.
 	Dir string
-	// StartMs and EndMs are inclusive. No result is newer than the cluster's own results at NowMs.
+	// StartMs and EndMs are inclusive. NowMs is the cluster time.
 	StartMs, EndMs, NowMs int64
 	Expired               Expired
+	// OldestMs is a result of OldestPossible.
+	OldestMs int64
 	// Notef reports progress.
 	Notef func(format string, args ...any)
+
+	unwrittenLimit int64 // replaces maxUnwrittenBytes in tests
 }
 
-// Outcome describes the backfill of one rule.
-type Outcome struct {
-	Rule      string `json:"rule"`
-	Namespace string `json:"namespace"`
-	Group     string `json:"group"`
-	// Filled, Present, Empty and Failed count the evaluation times that got results, had results, have none, and had an error.
-	Filled  int `json:"filled_times"`
-	Present int `json:"present_times"`
-	Empty   int `json:"empty_times"`
-	Failed  int `json:"failed_times"`
-	// Samples includes stale markers.
-	Samples int64 `json:"samples"`
-	// Error describes the first failed evaluation.
-	Error string `json:"error,omitempty"`
+// A run is the state of Run.
+type run struct {
+	Options
+	engine *promql.Engine
+	inputs *inputs
 }
 
-// Run writes the missing results to the directory, and returns an Outcome for each rule. It fails if an input is incomplete.
+// Run writes the missing results to the directory, and returns an Outcome for each rule. It fails if an input is incomplete,
+// or with a RefusedError or an ExpiredError.
 func Run(ctx context.Context, o Options) ([]Outcome, error) {
 	if err := o.checkInputs(ctx); err != nil {
+		return nil, err
+	}
+	if err := o.checkAlerts(ctx); err != nil {
+		return nil, err
+	}
+	ends, err := o.findEnds(ctx)
+	if err != nil {
 		return nil, err
 	}
 	spool, err := remote.NewSpool(o.Dir)
@@ -69,54 +80,85 @@ func Run(ctx context.Context, o Options) ([]Outcome, error) {
 		return nil, err
 	}
 	defer spool.Close()
-	from := &inputs{client: o.Client, spool: spool, readers: map[string]*remote.Reader{}}
 	engine := promql.NewEngine(promql.EngineOpts{
-		MaxSamples: maxSamples, Timeout: 24 * time.Hour, Parser: expressions, EnableAtModifier: true, EnableNegativeOffset: true,
+		MaxSamples: maxSamples, Timeout: 24 * time.Hour, Parser: expressions, EnableAtModifier: true, EnableNegativeOffset: true, EnablePerStepStats: true,
 		NoStepSubqueryIntervalFn: func(int64) int64 { return estimate.DefaultSubqueryStep.Milliseconds() },
 	})
 	defer engine.Close()
-	for _, r := range o.Rules {
-		from.recorders = append(from.recorders, newRecorder(r, engine, from, o.Expired))
+	b := &run{Options: o, engine: engine, inputs: &inputs{client: o.Client, spool: spool, readers: map[string]*remote.Reader{}}}
+	for i, r := range o.Rules {
+		b.inputs.recorders = append(b.inputs.recorders, newRecorder(b, i, ends[r]))
 	}
 	first, last := o.StartMs/blockMs, min(o.EndMs, o.NowMs)/blockMs
 	for day := first; day <= last; day++ {
-		samples, err := o.recordBlock(ctx, from, max(day*blockMs, o.StartMs), min((day+1)*blockMs-1, o.EndMs))
+		samples, err := b.recordDay(ctx, max(day*blockMs, o.StartMs), (day+1)*blockMs-1)
 		if err != nil {
 			return nil, err
 		}
 		o.Notef("evaluated day %d/%d, %s: %d new samples\n", day-first+1, last-first+1, time.UnixMilli(day*blockMs).UTC().Format(time.DateOnly), samples)
 	}
 	var all []Outcome
-	for _, r := range from.recorders {
+	for _, r := range b.inputs.recorders {
+		r.outcome.Different, r.outcome.Outdated = r.differences.finish()
 		all = append(all, r.outcome)
 	}
 	return all, nil
 }
 
-// recordBlock evaluates all rules in an inclusive time range, writes their new results as a block, and returns their number.
-func (o Options) recordBlock(ctx context.Context, from *inputs, mint, maxt int64) (uint64, error) {
-	var sets []storage.ChunkSeriesSet
-	var bytes int64
-	for _, r := range from.recorders {
-		if err := r.record(ctx, mint, min(maxt, o.NowMs-r.group.QueryOffset().Milliseconds())); err != nil {
-			return 0, fmt.Errorf("rule %s: %w", state.Quote(r.Name()), err)
+// Recheck returns an error if the results of Run must not be imported: inputs have expired meanwhile, or the cluster may now
+// evaluate their times. o.NowMs and o.Expired must be current, and the latter has no margin.
+func (o Options) Recheck(ctx context.Context, outcomes []Outcome) error {
+	if err := o.checkInputs(ctx); err != nil {
+		return err
+	}
+	return o.checkEnds(ctx, outcomes)
+}
+
+// recordDay evaluates all rules in an inclusive time range, writes their new results, and returns their number.
+func (b *run) recordDay(ctx context.Context, mint, maxt int64) (samples int64, _ error) {
+	for _, r := range b.inputs.recorders {
+		before := r.outcome.Samples
+		if err := r.record(ctx, mint, maxt); err != nil {
+			return 0, aboutRule(r.Rule, err)
 		}
-		sets = append(sets, r.unwritten.selectSeries(nil))
+		samples += r.outcome.Samples - before
+	}
+	return samples, b.writeBlock(ctx)
+}
+
+// aboutRule adds a rule's name to an error that names no rule.
+func aboutRule(r *Rule, err error) error {
+	if errors.As(err, new(*RefusedError)) {
+		return err
+	}
+	return fmt.Errorf("rule %s: %w", state.Quote(r.Name()), err)
+}
+
+func (b *run) unwrittenBytes() (bytes int64) {
+	for _, r := range b.inputs.recorders {
 		bytes += r.unwritten.bytes
 	}
+	return bytes
+}
+
+// writeBlock moves the results in memory to a block, if there are any.
+func (b *run) writeBlock(ctx context.Context) error {
+	bytes := b.unwrittenBytes()
 	if bytes == 0 {
-		return 0, nil
+		return nil
+	}
+	var sets []storage.ChunkSeriesSet
+	for _, r := range b.inputs.recorders {
+		sets = append(sets, r.unwritten.selectSeries(nil))
+		r.unwritten = results{}
 	}
 	id := ulid.Make()
-	dir := filepath.Join(o.Dir, id.String())
+	dir := filepath.Join(b.Dir, id.String())
 	meta, err := blockdir.WriteSeries(ctx, dir, id, remote.Merge(sets), 2*bytes)
 	if err != nil {
 		_ = os.RemoveAll(dir)
-		return 0, fmt.Errorf("write a block of results: %w", err)
+		return fmt.Errorf("write a block of results: %w", err)
 	}
-	from.blocks = append(from.blocks, blockdir.Block{BlockMeta: meta, Dir: dir})
-	for _, r := range from.recorders {
-		r.unwritten = results{}
-	}
-	return meta.Stats.NumSamples, nil
+	b.inputs.blocks = append(b.inputs.blocks, blockdir.Block{BlockMeta: meta, Dir: dir})
+	return nil
 }

@@ -5,51 +5,85 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/storage"
+	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
-	"github.com/prometheus/prometheus/tsdb/chunks"
-	"github.com/prometheus/prometheus/util/annotations"
+	"github.com/prometheus/prometheus/tsdb/tombstones"
 
 	"github.com/muster-metrics/muster/cmd/muster/remote"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
-// inputs is a storage.Queryable with the tenant's samples, and the results of this run. It serves one query at a time.
+// inputs provides the tenant's samples, and the results of this run. It serves one query at a time.
 type inputs struct {
-	client    *remote.Client
-	spool     *remote.Spool
-	readers   map[string]*remote.Reader // by selector
-	recorders []*recorder
-	blocks    []blockdir.Block
+	client  *remote.Client
+	spool   *remote.Spool
+	readers map[string]*remote.Reader // by selector
+	// spooled lists the reads in the spool. They serve the evaluations up to spooledUntilMs.
+	spooled        []spooledRead
+	spooledUntilMs int64
+	recorders      []*recorder
+	blocks         []blockdir.Block
 	// err is the first failure to read the tenant. Unlike an error of a rule's expression, it ends the run.
 	err error
 }
 
-// stored returns the tenant's series in an inclusive time range, as sorted sets.
-func (in *inputs) stored(ctx context.Context, selector []*labels.Matcher, mint, maxt int64) ([]storage.ChunkSeriesSet, error) {
-	key := fmt.Sprint(selector)
-	if in.readers[key] == nil {
-		in.readers[key] = in.client.NewReader(selector)
-	}
-	mark := in.spool.Mark()
-	err := in.readers[key].Read(ctx, in.spool, mint, maxt)
-	return in.spool.Series(mark), err
+type spooledRead struct {
+	selector        string
+	mint, maxt      int64
+	mark, responses int
 }
 
-func (in *inputs) Querier(mint, maxt int64) (storage.Querier, error) {
+// reset empties the spool.
+func (in *inputs) reset() {
 	in.spool.Reset(0)
-	return &querier{Querier: storage.NoopQuerier(), inputs: in, all: storage.SelectHints{Start: mint, End: maxt}}, nil
+	in.spooled = nil
+	in.spooledUntilMs = math.MinInt64
+}
+
+// forRule returns the samples that the cluster would see when it evaluates a rule for a timestamp, which is the last of its
+// query. The reads also serve the queries up to untilMs.
+func (in *inputs) forRule(r *Rule, t, untilMs int64) storage.Queryable {
+	if t > in.spooledUntilMs {
+		in.reset()
+		in.spooledUntilMs = max(t, untilMs)
+	}
+	late := slices.DeleteFunc(slices.Clone(r.parents), func(p parent) bool { return !p.isLate() })
+	visibleUntil := func(series labels.Labels) int64 {
+		last := int64(math.MaxInt64)
+		for _, p := range late {
+			if series.Get(labels.MetricName) == p.Name() && matches(p.results(), series) {
+				last = min(last, t-p.delay.Milliseconds())
+			}
+		}
+		return last
+	}
+	return in.queryable(querier{aheadMs: in.spooledUntilMs - t, visibleUntil: visibleUntil})
+}
+
+func (in *inputs) queryable(template querier) storage.Queryable {
+	return storage.QueryableFunc(func(mint, maxt int64) (storage.Querier, error) {
+		q := template
+		q.Querier = storage.NoopQuerier()
+		q.inputs = in
+		q.all = storage.SelectHints{Start: mint, End: maxt}
+		return &q, nil
+	})
 }
 
 type querier struct {
 	storage.Querier // the engine needs no label lookups
 	*inputs
-	all  storage.SelectHints
-	open []*blockdir.Reader
+	all storage.SelectHints
+	// aheadMs extends the reads of the tenant.
+	aheadMs int64
+	// visibleUntil, if set, returns the last timestamp of a series that the query may see.
+	visibleUntil func(labels.Labels) int64
+	open         []*blockdir.Reader
 }
 
 func (q *querier) Select(ctx context.Context, _ bool, hints *storage.SelectHints, selector ...*labels.Matcher) storage.SeriesSet {
@@ -64,7 +98,27 @@ func (q *querier) Select(ctx context.Context, _ bool, hints *storage.SelectHints
 		q.err = cmp.Or(q.err, err)
 		return storage.ErrSeriesSet(err)
 	}
-	return &sampleSet{ChunkSeriesSet: remote.Merge(sets), failed: &q.err}
+	return &sampleSet{ChunkSeriesSet: remote.Merge(sets), mint: hints.Start, maxt: hints.End, visibleUntil: q.visibleUntil, failed: &q.err}
+}
+
+// stored returns the tenant's series in at least an inclusive time range, as sorted sets.
+func (q *querier) stored(ctx context.Context, selector []*labels.Matcher, mint, maxt int64) ([]storage.ChunkSeriesSet, error) {
+	key := fmt.Sprint(selector)
+	for _, read := range q.spooled {
+		if read.selector == key && read.mint <= mint && maxt <= read.maxt {
+			return q.spool.Series(read.mark)[:read.responses], nil
+		}
+	}
+	if q.readers[key] == nil {
+		q.readers[key] = q.client.NewReader(selector)
+	}
+	read := spooledRead{selector: key, mint: mint, maxt: maxt + q.aheadMs, mark: q.spool.Mark()}
+	if err := q.readers[key].Read(ctx, q.spool, read.mint, read.maxt); err != nil {
+		return nil, err
+	}
+	read.responses = q.spool.Mark() - read.mark
+	q.spooled = append(q.spooled, read)
+	return q.spool.Series(read.mark), nil
 }
 
 // recorded returns the results of this run that match a selector.
@@ -98,10 +152,12 @@ func (q *querier) Close() (err error) {
 	return err
 }
 
-// sampleSet presents chunks as samples. It decodes a series' chunks only when that is iterated.
+// sampleSet presents the chunks of an inclusive time range as samples. It decodes a series' chunks only when that is iterated.
 type sampleSet struct {
 	storage.ChunkSeriesSet
-	failed *error
+	mint, maxt   int64
+	visibleUntil func(labels.Labels) int64 // may be nil
+	failed       *error
 }
 
 func (s *sampleSet) Err() error {
@@ -114,74 +170,21 @@ func (s *sampleSet) At() storage.Series {
 	return &storage.SeriesEntry{Lset: series.Labels(), SampleIteratorFn: func(reuse chunkenc.Iterator) chunkenc.Iterator {
 		all, err := storage.ExpandChunks(series.Iterator(nil))
 		*s.failed = cmp.Or(*s.failed, err)
-		iterables := make([]chunkenc.Iterable, len(all))
-		for i, c := range all {
-			iterables[i] = c.Chunk
+		iterables := make([]chunkenc.Iterable, 0, len(all))
+		for _, c := range all {
+			if c.MaxTime >= s.mint && c.MinTime <= s.maxt {
+				iterables = append(iterables, c.Chunk)
+			}
 		}
-		if len(all) == 0 {
+		if len(iterables) == 0 {
 			return chunkenc.NewNopIterator()
 		}
-		return storage.ChainSampleIteratorFromIterables(reuse, iterables)
+		it := storage.ChainSampleIteratorFromIterables(reuse, iterables)
+		if s.visibleUntil != nil {
+			if last := s.visibleUntil(series.Labels()); last < math.MaxInt64 {
+				return &promtsdb.DeletedIterator{Iter: it, Intervals: tombstones.Intervals{{Mint: last + 1, Maxt: math.MaxInt64}}}
+			}
+		}
+		return it
 	}}
 }
-
-// results holds the encoded results of one rule.
-type results struct {
-	series map[uint64]*resultSeries // by the hash of the labels
-	bytes  int64
-}
-
-type resultSeries struct {
-	labels labels.Labels
-	chunks []chunks.Meta
-}
-
-func (s *resultSeries) Labels() labels.Labels { return s.labels }
-func (s *resultSeries) Iterator(chunks.Iterator) chunks.Iterator {
-	return storage.NewListChunkSeriesIterator(s.chunks...)
-}
-
-// add encodes samples that are newer than the series' earlier samples.
-func (r *results) add(samples promql.Series) error {
-	encoded, err := storage.ExpandChunks(storage.NewSeriesToChunkEncoder(promql.NewStorageSeries(samples)).Iterator(nil))
-	if r.series == nil {
-		r.series = map[uint64]*resultSeries{}
-	}
-	hash := samples.Metric.Hash()
-	s := cmp.Or(r.series[hash], &resultSeries{labels: samples.Metric})
-	r.series[hash] = s
-	s.chunks = append(s.chunks, encoded...)
-	for _, c := range encoded {
-		r.bytes += int64(len(c.Chunk.Bytes()))
-	}
-	return err
-}
-
-// selectSeries returns the sorted series that match a selector.
-func (r *results) selectSeries(selector []*labels.Matcher) storage.ChunkSeriesSet {
-	found := &resultSet{}
-	for _, s := range r.series {
-		if !slices.ContainsFunc(selector, func(m *labels.Matcher) bool { return !m.Matches(s.labels.Get(m.Name)) }) {
-			found.left = append(found.left, s)
-		}
-	}
-	slices.SortFunc(found.left, func(a, b *resultSeries) int { return labels.Compare(a.labels, b.labels) })
-	return found
-}
-
-type resultSet struct {
-	at   *resultSeries
-	left []*resultSeries
-}
-
-func (s *resultSet) Next() bool {
-	if len(s.left) == 0 {
-		return false
-	}
-	s.at, s.left = s.left[0], s.left[1:]
-	return true
-}
-
-func (s *resultSet) At() storage.ChunkSeries         { return s.at }
-func (*resultSet) Err() error                        { return nil }
-func (*resultSet) Warnings() annotations.Annotations { return nil }

@@ -5,37 +5,41 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
-	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/promql"
-	"github.com/prometheus/prometheus/tsdb/chunkenc"
-
-	"github.com/muster-metrics/muster/cmd/muster/remote"
 )
 
-// firstStride is the number of evaluation times in a rule's first query. Later queries have as many as fit in memory.
-const firstStride = 120
+// maxWindowSamples limits the results of the evaluation times that a recorder handles at once.
+const maxWindowSamples = maxSamples / 2
 
-// A recorder fills in the results of one rule, in the order of time.
+// A recorder compares and fills in the results of one rule, in the order of time.
 //
-// A time has results if a series of the rule has a sample within half an interval, so that results with other timestamps
-// are not doubled. Such a time gets no further series, because the rule may have had other labels then. Only rules that
-// share their name are filled series by series.
+// A time gets its missing series only if the expression yields all of its stored series. Otherwise the rule had other labels
+// then, and sums over the results would double.
 type recorder struct {
 	*Rule
-	engine     *promql.Engine
-	inputs     *inputs
-	expired    Expired
-	intervalMs int64
-	stride     int
+	run          *run
+	intervalMs   int64
+	earlyReaders []earlyReader
+	// own evaluates the rule at the group's timestamps, and shifted at those of other stored results.
+	own, shifted *evaluator
+	ofSiblings   []*evaluator
+	// window is the number of evaluation times whose results are in memory together.
+	window int64
 	// previous holds the series of the last evaluation time without an error, by hash. It is nil before the first.
-	previous  map[uint64]activeSeries
-	unwritten results
-	outcome   Outcome
+	previous map[uint64]activeSeries
+	// hasAgreed is true if the last time with stored results had no conflict.
+	hasAgreed   bool
+	added       map[uint64]*promql.Series
+	addedCount  int
+	unwritten   results
+	differences differences
+	outcome     Outcome
 }
 
 type activeSeries struct {
@@ -43,237 +47,179 @@ type activeSeries struct {
 	isNew  bool // whether this run has recorded its sample
 }
 
-func newRecorder(r *Rule, engine *promql.Engine, from *inputs, expired Expired) *recorder {
-	return &recorder{
-		Rule: r, engine: engine, inputs: from, expired: expired, intervalMs: r.group.Interval().Milliseconds(), stride: firstStride,
-		outcome: Outcome{Rule: r.Name(), Namespace: r.group.Namespace, Group: r.group.Group},
+// newRecorder returns a recorder for the rule at an index.
+func newRecorder(of *run, i int, last end) *recorder {
+	rule := of.Rules[i]
+	intervalMs := rule.group.Interval().Milliseconds()
+	r := &recorder{
+		Rule: rule, run: of, intervalMs: intervalMs, earlyReaders: earlyReadersOf(of.Rules, i), window: firstStride,
+		own: newEvaluator(rule, of, intervalMs), shifted: newEvaluator(rule, of, intervalMs),
+		added: map[uint64]*promql.Series{}, differences: differences{intervalMs: intervalMs, runs: map[uint64]Finding{}},
+		outcome: Outcome{Rule: rule.Name(), Namespace: rule.group.Namespace, Group: rule.group.Group, EndMs: last.ms, EndReason: last.reason, rule: rule},
 	}
+	for _, sibling := range rule.siblings {
+		r.ofSiblings = append(r.ofSiblings, newEvaluator(sibling, of, intervalMs))
+	}
+	return r
 }
 
-// errExpression indicates that the rule's expression has failed at one of several times.
-var errExpression = errors.New("the expression has failed")
-
-// record fills the evaluation times in an inclusive range.
+// record handles the evaluation times in an inclusive range, up to the rule's end.
 func (r *recorder) record(ctx context.Context, mint, maxt int64) error {
+	maxt = min(maxt, r.outcome.EndMs)
 	for first := r.group.SampleTimeFrom(mint); first <= maxt; {
-		n := min(r.stride, int((maxt-first)/r.intervalMs)+1)
-		if r.isPinned {
-			n = 1
-		}
-		samples, err := r.recordTimes(ctx, first, n)
-		switch {
-		case errors.Is(err, errExpression):
-			r.stride = n / 2
-			continue
-		case err != nil:
+		last := first + min(r.window-1, (maxt-first)/r.intervalMs)*r.intervalMs
+		if err := r.recordWindow(ctx, first, last); err != nil {
 			return err
-		case n == r.stride && samples < maxSamples/4:
-			r.stride *= 2
 		}
-		first += int64(n) * r.intervalMs
+		if err := r.keepAdded(ctx); err != nil {
+			return err
+		}
+		first = last + r.intervalMs
 	}
 	return nil
 }
 
-// recordTimes fills n evaluation times, and returns the number of samples that it has held in memory. After
-// errExpression, it has changed nothing.
-func (r *recorder) recordTimes(ctx context.Context, first int64, n int) (int, error) {
-	stored, err := r.storedResults(ctx, first-r.intervalMs, n+1)
+func (r *recorder) recordWindow(ctx context.Context, firstMs, lastMs int64) error {
+	stored, err := r.readStored(ctx, firstMs-r.intervalMs, lastMs)
 	if err != nil {
-		return 0, err
+		return err
 	}
-	var missing []int64
-	for i := range n {
-		if !r.hasResults(stored, i+1) {
-			missing = append(missing, first+int64(i)*r.intervalMs)
-		}
+	defer stored.querier.Close()
+	evaluators := append([]*evaluator{r.own, r.shifted}, r.ofSiblings...)
+	for _, e := range evaluators {
+		e.untilMs = lastMs
+		defer e.close()
 	}
-	var found evaluation
-	if len(missing) > 0 {
-		query, err := r.engine.NewRangeQuery(ctx, r.inputs, nil, r.Query().String(), time.UnixMilli(missing[0]), time.UnixMilli(missing[len(missing)-1]), r.group.Interval())
+	before, err := stored.at(firstMs - r.intervalMs)
+	if err != nil {
+		return err
+	}
+	if r.previous == nil && len(r.siblings) == 0 { // a sibling's series must not be ended
+		r.previous = activeIn(before)
+	}
+	series := max(len(stored.series), 1)
+	for t := firstMs; t <= lastMs; t += r.intervalMs {
+		existing, err := stored.at(t)
 		if err != nil {
-			return 0, err
+			return err
 		}
-		defer query.Close()
-		found.matrix, found.err = query.Exec(ctx).Matrix()
-		found.peak = query.Stats().Samples.PeakSamples
-	}
-	switch {
-	case r.inputs.err != nil || ctx.Err() != nil:
-		return 0, cmp.Or(r.inputs.err, ctx.Err())
-	case found.err != nil && n > 1:
-		return 0, errExpression
-	case errors.As(found.err, new(promql.ErrTooManySamples)):
-		return 0, fmt.Errorf("one evaluation needs more than %d samples in memory: record its parts first", maxSamples)
-	}
-	return max(found.peak, len(stored)*n), r.fill(ctx, first, n, stored, &found)
-}
-
-// A sampleKind tells whether a series has a sample near an evaluation time.
-type sampleKind uint8
-
-const (
-	noSample sampleKind = iota
-	staleMarker
-	ordinarySample
-)
-
-// storedSeries is a series of the rule that the tenant has, with a sampleKind for each evaluation time.
-type storedSeries struct {
-	labels labels.Labels
-	kinds  []sampleKind
-}
-
-// storedResults returns the tenant's series of the rule at n evaluation times, by hash.
-func (r *recorder) storedResults(ctx context.Context, first int64, n int) (map[uint64]storedSeries, error) {
-	mint := first - r.intervalMs/2
-	r.inputs.spool.Reset(0)
-	sets, err := r.inputs.stored(ctx, r.results(), mint, mint+int64(n)*r.intervalMs-1)
-	if err != nil {
-		return nil, err
-	}
-	stored := map[uint64]storedSeries{}
-	all := &sampleSet{ChunkSeriesSet: remote.Merge(sets), failed: &err}
-	var it chunkenc.Iterator
-	for all.Next() {
-		series := all.At()
-		kinds := make([]sampleKind, n)
-		it = series.Iterator(it)
-		for kind := it.Next(); kind != chunkenc.ValNone; kind = it.Next() {
-			if i := (it.AtT() - mint) / r.intervalMs; i >= 0 && i < int64(n) {
-				kinds[i] = kindOf(it, kind)
+		if err := r.recordTime(ctx, t, existing); err != nil {
+			return err
+		}
+		if r.addedCount > maxWindowSamples {
+			if err := r.keepAdded(ctx); err != nil {
+				return err
 			}
 		}
-		err = cmp.Or(err, it.Err())
-		stored[series.Labels().Hash()] = storedSeries{series.Labels(), kinds}
+		series = max(series, len(r.previous))
 	}
-	return stored, cmp.Or(all.Err(), err)
+	r.window = max(min(4*r.window, int64(maxWindowSamples/series)), 1)
+	return ctx.Err()
 }
 
-func kindOf(it chunkenc.Iterator, kind chunkenc.ValueType) sampleKind {
-	var v float64
-	if kind == chunkenc.ValFloat {
-		_, v = it.At()
-	} else {
-		_, h := it.AtFloatHistogram(nil)
-		v = h.Sum
-	}
-	if value.IsStaleNaN(v) {
-		return staleMarker
-	}
-	return ordinarySample
-}
-
-func (s storedSeries) has(i int) bool { return s.kinds != nil && s.kinds[i] != noSample }
-
-// hasResults reports whether the evaluation time at an index needs no evaluation.
-func (r *recorder) hasResults(stored map[uint64]storedSeries, i int) bool {
-	for _, s := range stored {
-		if s.has(i) {
-			return !r.sharesName
-		}
-	}
-	return false
-}
-
-// activeIn returns the stored series that continue at the evaluation time at an index, if they are known to be this rule's.
-func (r *recorder) activeIn(stored map[uint64]storedSeries, i int) map[uint64]activeSeries {
-	active := map[uint64]activeSeries{}
-	for hash, s := range stored {
-		if s.kinds[i] == ordinarySample && !r.sharesName {
-			active[hash] = activeSeries{labels: s.labels}
+// activeIn returns the stored series that continue after an evaluation time.
+func activeIn(stored storedTime) map[uint64]activeSeries {
+	active := make(map[uint64]activeSeries, len(stored.results))
+	for hash, s := range stored.results {
+		if _, isEnded := stored.markers[hash]; !isEnded {
+			active[hash] = activeSeries{labels: s.Metric}
 		}
 	}
 	return active
 }
 
-// evaluation is the result of a rule's expression at several times.
-type evaluation struct {
-	matrix promql.Matrix
-	err    error
-	peak   int
-}
-
-// next implements rules.QueryFunc for ascending times.
-func (e *evaluation) next(_ context.Context, _ string, at time.Time) (vector promql.Vector, _ error) {
-	t := at.UnixMilli()
-	for i := range e.matrix {
-		s := &e.matrix[i]
-		if j, found := slices.BinarySearchFunc(s.Floats, t, func(p promql.FPoint, t int64) int { return cmp.Compare(p.T, t) }); found {
-			vector = append(vector, promql.Sample{Metric: s.Metric, T: t, F: s.Floats[j].F})
-		} else if j, found := slices.BinarySearchFunc(s.Histograms, t, func(p promql.HPoint, t int64) int { return cmp.Compare(p.T, t) }); found {
-			vector = append(vector, promql.Sample{Metric: s.Metric, T: t, H: s.Histograms[j].H})
-		}
+func (r *recorder) recordTime(ctx context.Context, t int64, stored storedTime) error {
+	found, err := r.own.at(ctx, t)
+	if err != nil {
+		return err
 	}
-	return vector, e.err
-}
-
-// fill records the results and stale markers that n evaluation times lack. stored begins one time earlier.
-func (r *recorder) fill(ctx context.Context, first int64, n int, stored map[uint64]storedSeries, found *evaluation) error {
-	if r.previous == nil {
-		r.previous = r.activeIn(stored, 0)
+	if err := r.dropSiblings(ctx, t, stored, found); err != nil {
+		return err
 	}
-	added := batch{}
-	for i := 1; i <= n; i++ {
-		t := first + int64(i-1)*r.intervalMs
-		active, isPresent := r.activeIn(stored, i), r.hasResults(stored, i)
-		var vector promql.Vector
-		if !isPresent {
-			var err error
-			if vector, err = r.Eval(ctx, 0, time.UnixMilli(t), found.next, nil, r.group.Spec.Limit); err != nil { // the cluster would record nothing either
-				r.outcome.Failed++
-				r.outcome.Error = cmp.Or(r.outcome.Error, remote.TimeText(t)+": "+err.Error())
-				continue
-			}
-		}
-		filled := false
-		for _, s := range vector {
-			hash := s.Metric.Hash()
-			active[hash] = activeSeries{labels: s.Metric, isNew: !stored[hash].has(i)}
-			if active[hash].isNew {
-				added.add(hash, s)
-				filled = true
-			}
-		}
-		for hash, s := range r.previous {
-			if _, continues := active[hash]; !continues && !stored[hash].has(i) && (s.isNew || !isPresent) {
-				added.add(hash, promql.Sample{Metric: s.labels, T: t, F: math.Float64frombits(value.StaleNaN)})
-			}
-		}
-		r.previous = active
-		r.outcome.count(filled, isPresent || len(vector) > 0)
-	}
-	return r.keep(added)
-}
-
-func (o *Outcome) count(filled, hasResults bool) {
-	switch {
-	case filled:
-		o.Filled++
-	case hasResults:
-		o.Present++
+	hasResults := len(stored.results) > 0
+	var missing sampleMap
+	switch failure := found.err; {
+	case hasResults && !found.hasInputs: // the results may have outlived their inputs
+		r.outcome.Unchecked++
+	case errors.As(failure, new(promql.ErrTooManySamples)):
+		return fmt.Errorf("one evaluation needs more than %d samples in memory: record its parts first", maxSamples)
+	case failure != nil:
+		r.outcome.countFailure(t, failure)
+		return nil
 	default:
-		o.Empty++
+		if missing, err = r.findMissing(ctx, t, stored, found); err != nil {
+			return err
+		}
 	}
+	for hash, s := range found.samples {
+		_, isNew := missing[hash]
+		if err := r.checkReaders(s.Metric, isNew); err != nil {
+			return err
+		}
+	}
+	r.fill(t, stored, missing)
+	r.outcome.count(len(missing) > 0, hasResults || len(found.samples) > 0)
+	return nil
 }
 
-// batch holds new samples by the hash of their series.
-type batch map[uint64]*promql.Series
-
-func (b batch) add(hash uint64, s promql.Sample) {
-	if b[hash] == nil {
-		b[hash] = &promql.Series{Metric: s.Metric}
+// findMissing notes how the stored results of a time disagree with the expression, and returns the results to add.
+func (r *recorder) findMissing(ctx context.Context, t int64, stored storedTime, found evaluation) (sampleMap, error) {
+	c, err := r.compare(ctx, t, stored, found)
+	if err != nil {
+		return nil, err
 	}
-	if s.H != nil {
-		b[hash].Histograms = append(b[hash].Histograms, promql.HPoint{T: s.T, H: s.H})
+	if len(stored.results) == 0 && !r.hasAgreed {
+		c.extra = stored.bridged
+		maps.DeleteFunc(c.extra, func(hash uint64, _ promql.Sample) bool { return found.has(hash) })
+	}
+	isConflict := len(c.extra) > 0 && len(c.missing)+len(c.ended) > 0
+	if len(stored.results) > 0 {
+		r.hasAgreed = !isConflict
+	}
+	if isConflict {
+		example := slices.MinFunc(slices.Collect(maps.Values(c.extra)), func(a, b promql.Sample) int { return labels.Compare(a.Metric, b.Metric) })
+		r.outcome.Conflicts.add(Finding{Count: 1, StartMs: t, EndMs: t, Example: example.Metric})
+		c.missing = nil
 	} else {
-		b[hash].Floats = append(b[hash].Floats, promql.FPoint{T: s.T, F: s.F})
+		maps.Copy(c.changed, c.extra)
+		maps.Copy(c.changed, c.ended)
 	}
+	r.differences.add(t, c.compared, c.changed)
+	return c.missing, nil
 }
 
-// keep adds a batch to the results, unless one of its samples would expire.
-func (r *recorder) keep(added batch) error {
-	for _, s := range added {
+// fill adds the missing results of a time, and stale markers for the series that end at it.
+func (r *recorder) fill(t int64, stored storedTime, missing sampleMap) {
+	active := activeIn(stored)
+	for hash, s := range missing {
+		active[hash] = activeSeries{labels: s.Metric, isNew: true}
+		r.add(hash, s)
+	}
+	isRecorded := len(stored.results) > 0 || r.outcome.Conflicts.EndMs == t // the former writer has ended its own series
+	for hash, s := range r.previous {
+		if _, continues := active[hash]; !continues && !stored.has(hash) && (s.isNew || !isRecorded) {
+			r.add(hash, promql.Sample{Metric: s.labels, T: t, F: math.Float64frombits(value.StaleNaN)})
+		}
+	}
+	r.previous = active
+}
+
+func (r *recorder) add(hash uint64, s promql.Sample) {
+	if r.added[hash] == nil {
+		r.added[hash] = &promql.Series{}
+	}
+	appendSample(r.added[hash], s)
+	r.addedCount++
+	if s.H != nil {
+		r.addedCount += s.H.Size() / 16
+	}
+	r.outcome.Samples++
+	r.outcome.newestMs = s.T
+}
+
+// keepAdded encodes the added samples, unless one of them would expire.
+func (r *recorder) keepAdded(ctx context.Context) error {
+	for _, s := range r.added {
 		first := int64(math.MaxInt64)
 		if len(s.Floats) > 0 {
 			first = s.Floats[0].T
@@ -281,13 +227,17 @@ func (r *recorder) keep(added batch) error {
 		if len(s.Histograms) > 0 {
 			first = min(first, s.Histograms[0].T)
 		}
-		if err := r.expired.checkResult(s.Metric, first); err != nil {
+		if err := r.run.checkResult(r.Rule, s.Metric, first); err != nil {
 			return err
 		}
 		if err := r.unwritten.add(*s); err != nil {
 			return err
 		}
-		r.outcome.Samples += int64(len(s.Floats) + len(s.Histograms))
+	}
+	r.added = map[uint64]*promql.Series{}
+	r.addedCount = 0
+	if r.run.unwrittenBytes() > cmp.Or(r.run.unwrittenLimit, maxUnwrittenBytes) {
+		return r.run.writeBlock(ctx)
 	}
 	return nil
 }

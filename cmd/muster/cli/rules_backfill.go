@@ -1,9 +1,8 @@
 package cli
 
 import (
-	"cmp"
+	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"net/url"
 	"os"
@@ -12,8 +11,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/rules"
 	"github.com/muster-metrics/muster/cmd/muster/backfill"
-	"github.com/muster-metrics/muster/cmd/muster/remote"
 	"github.com/muster-metrics/muster/ship"
 )
 
@@ -21,7 +20,8 @@ func rulesBackfill(std stdio) *cli.Command {
 	return &cli.Command{
 		Name: "backfill", Usage: "compute recording rules for a past time range, and import the missing results",
 		Description: "The rules run on this machine, in the order of their dependencies. Their results are kept in TMPDIR,\n" +
-			"and imported into the bucket at the end. `muster bucket undo-import` removes them again.",
+			"and imported into the bucket at the end. `muster bucket undo-import` removes them again. Existing results\n" +
+			"are compared with their expressions, but not replaced. Times that the cluster will still evaluate are left out.",
 		Flags: []cli.Flag{
 			rulesTenantFlag(),
 			&cli.StringFlag{Name: "start", Usage: "time of the first result; required: " + timeForms},
@@ -31,7 +31,13 @@ func rulesBackfill(std stdio) *cli.Command {
 		},
 		Action: func(c *cli.Context) error {
 			b := &backfillRun{importRun: &importRun{c: c, std: std, Tenant: c.String("tenant"), DryRun: c.Bool("dry-run"), Skipped: map[string]string{}}}
-			return b.run()
+			err := b.run()
+			if interrupted := c.Context.Err(); err != nil && interrupted != nil {
+				f := failureOf(err)
+				f.cause = errors.Join(interrupted, f.cause)
+				return f
+			}
+			return err
 		},
 	}
 }
@@ -40,6 +46,8 @@ func rulesBackfill(std stdio) *cli.Command {
 type backfillRun struct {
 	*importRun
 	Rules []backfill.Outcome `json:"rules"`
+
+	rulesPath string
 }
 
 func (b *backfillRun) run() error {
@@ -76,9 +84,8 @@ func (b *backfillRun) run() error {
 }
 
 // prepare checks the flags and the bucket, and reads the rules.
-func (b *backfillRun) prepare() (o backfill.Options, _ error) {
-	path, err := rulesPath(b.c)
-	if err != nil {
+func (b *backfillRun) prepare() (o backfill.Options, err error) {
+	if b.rulesPath, err = rulesPath(b.c); err != nil {
 		return o, err
 	}
 	if !b.c.IsSet("start") {
@@ -98,28 +105,58 @@ func (b *backfillRun) prepare() (o backfill.Options, _ error) {
 		}
 		return o, f
 	}
-	o = backfill.Options{Client: b.cl.remote(b.Tenant), StartMs: times[0], EndMs: times[1], NowMs: b.listing.ListedMs, Notef: b.std.progress(b.c)}
+	o = backfill.Options{Client: b.cl.remote(b.Tenant), Groups: b.groupStates(), StartMs: times[0], EndMs: times[1], NowMs: b.listing.ListedMs, Notef: b.std.progress(b.c)}
 	if o.StartMs < 0 || o.StartMs > o.NowMs {
 		return o, usageError(errors.New("--start must be between 1970 and now"))
 	}
-	files, err := b.ruleFiles(path)
+	files, err := b.ruleFiles()
 	if err != nil {
 		return o, err
 	}
 	if o.Rules, err = backfill.Plan(b.Tenant, files, listOf(b.c, "rule")); err != nil {
+		if errors.As(err, new(*backfill.RefusedError)) {
+			return o, b.failure(err)
+		}
 		return o, &failure{Code: exitFailed, Text: err.Error(), Next: "see `muster rules list`, and select rules with --rule"}
 	}
 	o.Expired, err = backfill.ExpiredOf(b.listing.ExpiredMs, b.listing.Expiring, b.listing.Deletions, backfill.MarginMs)
+	if err != nil || len(o.Expired) == 0 {
+		return o, err
+	}
+	o.OldestMs, err = b.oldestPossible()
 	return o, err
 }
 
-func (b *backfillRun) ruleFiles(path string) (files []backfill.File, _ error) {
-	all, err := fetch[admin.RuleFiles](b.c, path)
+// groupStates returns a function for Options.Groups. It counts the cluster time from the listing that has just arrived.
+func (b *backfillRun) groupStates() func(context.Context) ([]rules.GroupSummary, int64, error) {
+	listedMs, arrived := b.listing.ListedMs, time.Now()
+	return func(ctx context.Context) ([]rules.GroupSummary, int64, error) {
+		askedMs := listedMs + time.Since(arrived).Milliseconds()
+		var states admin.RuleGroups
+		err := b.cl.do(ctx, request{method: http.MethodGet, path: "/api/v1/rule-groups", query: url.Values{"tenant": {b.Tenant}}}, &states)
+		return states.Groups, askedMs, err
+	}
+}
+
+func (b *backfillRun) oldestPossible() (int64, error) {
+	tenant, err := fetch[admin.Tenant](b.c, tenantPath(b.Tenant))
+	if err != nil {
+		return 0, err
+	}
+	var all admin.Imports
+	if b.listing.Undoable {
+		err = b.cl.do(b.c.Context, request{method: http.MethodGet, path: "/api/v1/imports", query: url.Values{"tenant": {b.Tenant}}}, &all)
+	}
+	return backfill.OldestPossible(tenant, all.Imports, b.listing), err
+}
+
+func (b *backfillRun) ruleFiles() (files []backfill.File, _ error) {
+	all, err := fetch[admin.RuleFiles](b.c, b.rulesPath)
 	if err != nil {
 		return nil, err
 	}
 	for _, listed := range all.Files {
-		file, err := fetch[admin.RuleFile](b.c, path+"/"+url.PathEscape(listed.Namespace))
+		file, err := fetch[admin.RuleFile](b.c, b.rulesPath+"/"+url.PathEscape(listed.Namespace))
 		if err != nil {
 			return nil, err
 		}
@@ -128,7 +165,7 @@ func (b *backfillRun) ruleFiles(path string) (files []backfill.File, _ error) {
 	return files, nil
 }
 
-// recheck lists the tenant again, and fails if inputs may have expired while they were read.
+// recheck reads the tenant and its rules again, and fails if the results no longer follow from them.
 func (b *backfillRun) recheck(o backfill.Options) (err error) {
 	before := b.listing.Target
 	b.listing = admin.ImportListing{}
@@ -141,50 +178,13 @@ func (b *backfillRun) recheck(o backfill.Options) (err error) {
 	if o.Expired, err = backfill.ExpiredOf(b.listing.ExpiredMs, b.listing.Expiring, b.listing.Deletions, 0); err != nil {
 		return err
 	}
-	return o.Recheck(b.c.Context)
-}
-
-func (b *backfillRun) failure(err error) error {
-	expired, isExpired := errors.AsType[*backfill.ExpiredError](err)
-	if isExpired && expired.Step != 0 {
-		return b.formerStepFailure(expired.Step)
+	files, err := b.ruleFiles()
+	if err != nil {
+		return err
 	}
-	f := failureOf(err)
-	f.Text = "nothing was imported: " + f.Text
-	switch {
-	case isExpired:
-		start := time.UnixMilli(expired.FirstMs).Add(2 * time.Hour).Truncate(time.Hour) // the limit moves on meanwhile
-		f.Code, f.Next = exitConflict, "give a later start, such as --start "+start.UTC().Format(time.RFC3339)+", or select other rules with --rule"
-	case errors.As(err, new(*remote.IncompleteError)):
-		f.Next = "repeat the command once `muster cluster status` is healthy, or leave these times out with --start and --end"
-	default:
-		f.Next = cmp.Or(f.Next, "repeat the command")
+	if !backfill.IsCurrent(o.Rules, files) {
+		return errors.New("the rules were changed during the backfill")
 	}
-	return f
-}
-
-func (b *backfillRun) print() error {
-	b.reportDeletions()
-	var rows [][]string
-	for _, r := range b.Rules {
-		rows = append(rows, []string{r.Rule, fmt.Sprint(r.Filled), fmt.Sprint(r.Present), fmt.Sprint(r.Empty), fmt.Sprint(r.Failed), fmt.Sprint(r.Samples)})
-		switch {
-		case r.Failed > 0:
-			b.warn(fmt.Sprintf("rule %q has failed at %d times, which have no results; the first is %s", r.Rule, r.Failed, r.Error))
-		case r.Filled+r.Present+r.Empty == 0:
-			b.warn(fmt.Sprintf("rule %q has no evaluation time in the range, because its interval is longer", r.Rule))
-		case r.Filled+r.Present == 0:
-			b.warn(fmt.Sprintf("rule %q has no result at any time: check its expression and the range", r.Rule))
-		}
-	}
-	if wantsJSON(b.c) {
-		return b.std.json(b)
-	}
-	b.std.table([]string{"RULE", "FILLED TIMES", "PRESENT", "EMPTY", "FAILED", "NEW SAMPLES"}, rows)
-	if len(b.missing) == 0 {
-		b.std.printf("no result is missing, so nothing was imported\n")
-		return nil
-	}
-	b.printText()
-	return nil
+	o.NowMs = b.listing.ListedMs
+	return o.Recheck(b.c.Context, b.Rules)
 }

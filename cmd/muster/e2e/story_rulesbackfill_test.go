@@ -140,10 +140,10 @@ func TestBackfilledResultsEqualThoseOfPrometheusRuleManager(t *testing.T) {
 }
 
 func TestABackfillRefusesExpiredTimes(t *testing.T) {
-	const file = `groups: [{name: g, interval: 6h, rules: [{record: 'b:m', expr: 'a:m * 2'}, {record: 'a:m', expr: 'sum(sum_over_time(m[1d]))'},
-  {record: 'c:m', expr: 'sum(sum_over_time(a:m[12h])) or vector(0)'}]}]`
+	const file = `groups: [{name: g, interval: 6h, rules: [{record: 'b:m', expr: 'last_over_time(a:m[7h]) * 2'},
+  {record: 'a:m', expr: 'sum(sum_over_time(m[1d]))'}, {record: 'c:m', expr: 'sum(sum_over_time(a:m[12h])) or vector(0)'}]}]`
 	withHistory(t, 1, func(t *testing.T, b *historyBed) {
-		b.cli(0, "bucket", "import", "-t", "a", blocksOfAges(t, []string{"m"}, 3, 8))
+		b.cli(0, "bucket", "import", "-t", "a", blocksOfAges(t, []string{"m"}, 3, 8, 10))
 		b.cli(0, "rules", "apply", "-t", "a", b.save("r.yml", file))
 		for _, c := range []struct{ flag, value, refusal string }{
 			{"--series-retention", "[{match: m, keep: 9d}]", `the inputs of rule "a:m" have expired`},
@@ -155,7 +155,12 @@ func TestABackfillRefusesExpiredTimes(t *testing.T) {
 			out, msg, code := b.try(0, "rules", "backfill", "-t", "a", "--start", "now-200h", "--dry-run")
 			require.Contains(t, msg, c.refusal)
 			require.Equal(t, c.refusal == "", code == 0, msg)
-			if code == 0 {
+			if code != 0 {
+				require.NotEmpty(t, advisedCommands(msg), msg)
+				for _, command := range advisedCommands(msg) {
+					b.cli(0, command...)
+				}
+			} else {
 				require.Regexp(t, `(?s)\na:m +8 .*\nb:m +8 `, out, "the rules run in the order of their dependencies")
 				require.Contains(t, msg, `rule "c:m" reads 12h of the results of "a:m", so its first results are partial`)
 				_, msg, _ = b.try(0, "rules", "backfill", "-t", "a", "--start", "now-200h", "--dry-run", "--rule", "c:m")

@@ -1,0 +1,78 @@
+package backfill
+
+import (
+	"cmp"
+	"strings"
+	"time"
+
+	"github.com/muster-metrics/muster/cmd/muster/remote"
+)
+
+// Outcome describes the backfill of one rule.
+type Outcome struct {
+	Rule      string `json:"rule"`
+	Namespace string `json:"namespace"`
+	Group     string `json:"group"`
+	// Filled, Present, Empty and Failed count the evaluation times that got results, had results, have none, and had an error.
+	Filled  int `json:"filled_times"`
+	Present int `json:"present_times"`
+	Empty   int `json:"empty_times"`
+	Failed  int `json:"failed_times"`
+	// Unchecked counts the present times that were not compared, because the expression has failed or found no input.
+	Unchecked int `json:"unchecked_times"`
+	// Samples includes stale markers.
+	Samples int64 `json:"samples"`
+	// Error describes the first failed evaluation.
+	Error string `json:"error,omitempty"`
+	// EndMs is the last time that the backfill has covered. EndReason is set if that is earlier than requested.
+	EndMs     int64  `json:"end_ms"`
+	EndReason string `json:"end_reason,omitempty"`
+	// Different counts the stored values that differ from the expression, and Outdated those that late samples do not explain.
+	Different Finding `json:"different_values,omitzero"`
+	Outdated  Finding `json:"outdated_values,omitzero"`
+	// Conflicts counts the present times that lack series, but have others that the expression does not yield.
+	Conflicts Finding `json:"conflicting_times,omitzero"`
+
+	rule     *Rule
+	newestMs int64 // the timestamp of the last new sample
+}
+
+func (o *Outcome) count(filled, hasResults bool) {
+	switch {
+	case filled:
+		o.Filled++
+	case hasResults:
+		o.Present++
+	default:
+		o.Empty++
+	}
+}
+
+func (o *Outcome) countFailure(t int64, err error) {
+	o.Failed++
+	o.Error = cmp.Or(o.Error, remote.TimeText(t)+": "+err.Error())
+}
+
+// A Replacement describes the deletion that lets a backfill replace results.
+type Replacement struct {
+	Selector string
+	// Start and End are whole seconds, which include the results with other timestamps than the group's.
+	Start, End time.Time
+	// Interval is the group's interval. The time after End may need stale markers.
+	Interval time.Duration
+}
+
+// ReplacementOf returns the deletion for a finding of a result of Run.
+func (o *Outcome) ReplacementOf(f Finding) Replacement {
+	var texts []string
+	for _, m := range o.rule.selectorFor(f.Example) {
+		texts = append(texts, m.String())
+	}
+	half := o.rule.group.Interval() / 2
+	return Replacement{
+		Selector: "{" + strings.Join(texts, ",") + "}",
+		Interval: o.rule.group.Interval(),
+		Start:    time.UnixMilli(f.StartMs).Add(-half).Truncate(time.Second),
+		End:      time.UnixMilli(f.EndMs).Add(half).Truncate(time.Second).Add(time.Second),
+	}
+}
