@@ -1,0 +1,48 @@
+package e2e
+
+import (
+	"io"
+	"path/filepath"
+	"testing"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/prometheus/model/labels"
+	promtsdb "github.com/prometheus/prometheus/tsdb"
+	"github.com/prometheus/prometheus/tsdb/chunks"
+	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/cmd/muster/cli"
+	"github.com/muster-metrics/muster/scripts/testkit/apitest"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
+)
+
+func TestAnExportFailsIfItsTenantIsDeletedMeanwhile(t *testing.T) {
+	withHistory(t, 1, func(t *testing.T, b *historyBed) {
+		b.importWith(nil, blocksOfAges(t, []string{"m"}, 3, 20, 400))
+		dir := t.TempDir()
+		hook := &progressHook{prefix: "exported day", call: func() { b.cli(0, "tenant", "delete", "a") }}
+		code := cli.Run(t.Context(), []string{"muster", "tenant", "export", "a", dir, "--data-dir", b.nodes[0].cfg.DataDir}, io.Discard, hook)
+		require.NotZero(t, code, "the directory has %d of 3 samples", len(samplesInBlocks(t, dir)))
+	})
+}
+
+func TestAnExportHasImportedSeriesWithoutAName(t *testing.T) {
+	withHistory(t, 1, func(t *testing.T, b *historyBed) {
+		id := ulid.Make()
+		old := filepath.Join(t.TempDir(), id.String())
+		_, err := blockdir.Write(old, id, func(dir string) (promtsdb.BlockMeta, error) {
+			w, err := blockdir.NewWriter(dir, 1<<20)
+			require.NoError(t, err)
+			defer w.Close()
+			s := apitest.FloatSeries(labels.FromStrings("site", "east"), func(int64) float64 { return 1 }, hourTwoMonthsAgo().UnixMilli())
+			require.NoError(t, w.Add(s.Labels, []chunks.Meta{s.Chunk}))
+			return w.Finish(t.Context())
+		})
+		require.NoError(t, err)
+		b.importWith(nil, old)
+		selected, whole := t.TempDir(), t.TempDir()
+		b.exportA(0, selected, "--match", `{site="east"}`)
+		b.exportA(0, whole)
+		require.Equal(t, samplesInBlocks(t, selected), samplesInBlocks(t, whole))
+	})
+}
