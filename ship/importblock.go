@@ -16,6 +16,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
@@ -59,6 +60,7 @@ type ImportBlock struct {
 	share       *share               // set by Selection.Add
 	seriesKey   string               // "" for all series
 	splitKey    string               // "" if no series loses its split label
+	deletedKey  string               // "" without tombstones
 }
 
 // ImportOptions holds an import's selectors and time limits as the user typed them, or "". They are part of a block's key,
@@ -93,16 +95,38 @@ func FindImports(dir string, to ImportTarget, given map[string]string) (found []
 			err = errors.Join(err, fmt.Errorf("block %s: %w", dir, bad))
 		}
 		b.setAdded(given)
+		b.deletedKey = tombstonesKey(dir)
 		found = append(found, b)
 	}
 	return found, err
 }
 
+// tombstonesKey identifies the samples that were deleted from a block, which keeps its ID. An import of the remaining
+// samples must not count as a repetition of the whole block's import.
+func tombstonesKey(dir string) string {
+	all, _, err := tombstones.ReadTombstones(dir)
+	if err != nil || all.Total() == 0 { // Verify reports the error
+		return ""
+	}
+	var sum uint64
+	_ = all.Iter(func(ref storage.SeriesRef, times tombstones.Intervals) error { // the order is random
+		sum += xxhash.Sum64String(fmt.Sprint(ref, times))
+		return nil
+	})
+	return fmt.Sprint(" tombstones ", sum)
+}
+
 // key identifies the block, or with a suffix one of its parts.
 func (b ImportBlock) key(suffix string) string {
-	part := b.splitKey + cmp.Or(b.seriesKey, b.Options.Series) + b.rangeKey + b.Options.Times
+	part := b.splitKey + cmp.Or(b.seriesKey, b.Options.Series) + b.rangeKey + b.Options.Times + b.deletedKey
 	sum := sha256.Sum256(fmt.Appendf(nil, "%s %q %d %s %q%s", b.target.Cluster, b.target.Tenant, b.target.Incarnation, b.ULID, b.Added.Map(), part+suffix))
 	return hex.EncodeToString(sum[:importKeyBytes])
+}
+
+// withoutTombstones returns the block with the keys of an import before it got tombstones, or by a release up to 0.8.0.
+func (b ImportBlock) withoutTombstones() ImportBlock {
+	b.deletedKey = ""
+	return b
 }
 
 // IsIn reports whether KeyIn finds the block.
@@ -111,6 +135,11 @@ func (b ImportBlock) IsIn(present map[string][2]int64) bool { return b.KeyIn(pre
 // KeyIn returns the key under which a result of Importer.Present has the block's samples, or "". An import of more
 // times or series counts only if it can no longer be undone.
 func (b ImportBlock) KeyIn(present map[string][2]int64) string {
+	if b.deletedKey != "" {
+		if key := b.withoutTombstones().KeyIn(present); key != "" {
+			return key
+		}
+	}
 	plain := b
 	plain.Options = ImportOptions{}
 	allTimes := plain
@@ -138,8 +167,10 @@ func (b ImportBlock) HasLastPart() bool { return b.hasKey(b.Present, b.key("")) 
 // Importer.Present and Importer.FirstImports. The number is 0 if it is unknown.
 func (b ImportBlock) FirstImport(present map[string][2]int64, first map[string]uint64) (uint64, bool) {
 	key := b.KeyIn(present)
-	if number, found := first[cmp.Or(key, b.key(""))]; found {
-		return number, true
+	for _, candidate := range []string{b.withoutTombstones().key(""), b.key("")} {
+		if number, found := first[cmp.Or(key, candidate)]; found {
+			return number, true
+		}
 	}
 	return b.Undoable[key], key != "" // nodes up to release 0.8.0 do not report first imports
 }
