@@ -2,7 +2,11 @@ package prom
 
 import (
 	"errors"
+	"fmt"
 	"net/http"
+	"strconv"
+
+	"github.com/muster-metrics/muster/cluster/state"
 )
 
 // CopyHeader marks a request that copies a tenant's samples, and does not count as a use of the metrics that it reads.
@@ -33,5 +37,19 @@ func (s *scope) applyCopyOptions(w http.ResponseWriter, r *http.Request) error {
 		s.tenantLabel = mode
 		w.Header().Set("Muster-Tenant-Label", mode)
 	}
+	return nil
+}
+
+// confirmCopiedTenant refuses a request with tenant_label whose tenant does not exist, because an empty response would
+// count as complete. A header lets the client notice a new tenant of the same ID.
+func (s scope) confirmCopiedTenant(w http.ResponseWriter, st *state.State) error {
+	if s.tenantLabel == "" || st == nil {
+		return nil
+	}
+	tenants := s.tenants(st)
+	if len(tenants) == 0 {
+		return apiError{http.StatusGone, "not_found", fmt.Errorf("tenant %s does not exist, or has been deleted", s.primary())}
+	}
+	w.Header().Set("Muster-Tenant-Incarnation", strconv.FormatUint(tenants[0].GetIncarnation(), 10))
 	return nil
 }

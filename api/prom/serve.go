@@ -120,6 +120,9 @@ func (a *API) runAndSend(ctx context.Context, w http.ResponseWriter, r *http.Req
 	if err := cmp.Or(cancellation(ctx), err); err != nil {
 		return err
 	}
+	if err := s.confirmCopiedTenant(w, v.state); err != nil {
+		return err
+	}
 	listed.work = out.work
 	a.metrics.pieces.Add(float64(out.work.pieces))
 	if !s.operator {

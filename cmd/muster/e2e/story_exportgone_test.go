@@ -46,3 +46,14 @@ func TestAnExportHasImportedSeriesWithoutAName(t *testing.T) {
 		require.Equal(t, samplesInBlocks(t, selected), samplesInBlocks(t, whole))
 	})
 }
+
+func TestAnExportFailsIfItsTenantIsReplacedMeanwhile(t *testing.T) {
+	withHistory(t, 1, func(t *testing.T, b *historyBed) {
+		b.importWith(nil, blocksOfAges(t, []string{"m"}, 3, 400))
+		hook := &progressHook{prefix: "exported day", call: func() {
+			b.cli(0, "tenant", "delete", "a", "--now")
+			b.cli(0, "tenant", "create", "a")
+		}}
+		require.NotZero(t, cli.Run(t.Context(), []string{"muster", "tenant", "export", "a", t.TempDir(), "--data-dir", b.nodes[0].cfg.DataDir}, io.Discard, hook))
+	})
+}

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"regexp"
@@ -134,20 +133,6 @@ func TestATokenForSeveralTenantsAddsNoLabelToAnExport(t *testing.T) {
 	})
 }
 
-// interrupter cancels a command once its progress has a prefix.
-type interrupter struct {
-	text   bytes.Buffer
-	prefix string
-	cancel func()
-}
-
-func (w *interrupter) Write(text []byte) (int, error) {
-	if strings.HasPrefix(string(text), w.prefix) {
-		w.cancel()
-	}
-	return w.text.Write(text)
-}
-
 func TestAnInterruptedCommandSaysSoAndContinues(t *testing.T) {
 	withHistory(t, 1, func(t *testing.T, b *historyBed) {
 		old := blocksOfAges(t, []string{"m"}, 2, 3, 4, 5, 6)
@@ -162,7 +147,7 @@ func TestAnInterruptedCommandSaysSoAndContinues(t *testing.T) {
 			{"exported day", []string{"tenant", "export", "a", dir}},
 		} {
 			ctx, cancel := context.WithCancel(t.Context())
-			out := &interrupter{prefix: c.progress, cancel: cancel}
+			out := &progressHook{prefix: c.progress, call: cancel}
 			code := cli.Run(ctx, slices.Concat([]string{"muster", "--data-dir", b.nodes[0].cfg.DataDir}, c.args), out, out)
 			cancel()
 			require.Equal(t, exitFailed, code, &out.text)

@@ -10,6 +10,7 @@
 package export
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -63,7 +64,6 @@ type exporter struct {
 
 	skipped  []Skipped // in the current part
 	written  int
-	doubtful []Loss          // see Loss.Missing
 	warnedOf map[string]bool // causes of hidden samples
 }
 
@@ -101,19 +101,20 @@ func Run(ctx context.Context, o Options) (Result, error) {
 	out := p.result()
 	out.EarlierBlocks = earlier
 	out.WrittenBlocks = x.written
-	out.Lost = x.losses()
-	return out, nil
+	out.Lost = x.reportLosses(ctx)
+	return out, cmp.Or(ctx.Err(), p.save())
 }
 
 // prepare finds out what the node supports, and where the samples end.
 func (x *exporter) prepare(ctx context.Context) error {
-	all, err := x.Client.Stamp(ctx, x.progress.StartMs, x.EndMs)
+	probe, err := x.Client.Stamp(ctx, x.NowMs, x.NowMs)
 	switch {
 	case errors.Is(err, remote.ErrOlderNode):
 		x.Notef("%v, so all times are read again, and pending deletions cause no warning\n", err)
-	case err != nil && !isIncomplete(err):
-		return err
+	case probe.TenantLabel == "":
+		return cmp.Or(err, errors.New("the node has not named its tenant label"))
 	}
+	all, _ := x.Client.Stamp(ctx, x.progress.StartMs, x.EndMs) // only the progress needs it
 	x.days.lastMs = min(x.NowMs, x.EndMs)
 	if all.LastMs != nil {
 		x.days.lastMs = *all.LastMs
@@ -124,7 +125,7 @@ func (x *exporter) prepare(ctx context.Context) error {
 			r.Skip = x.skip
 		}
 	}
-	return x.chooseLabelMode(ctx, all.TenantLabel)
+	return x.chooseLabelMode(ctx, probe.TenantLabel)
 }
 
 func (x *exporter) newReaders(c *remote.Client) (readers []*remote.Reader) {

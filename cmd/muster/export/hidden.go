@@ -12,8 +12,11 @@ import (
 // warnOfHiddenSamples warns once of each pending deletion that hides selected samples.
 func (x *exporter) warnOfHiddenSamples(ctx context.Context) error {
 	pending, err := x.Client.PendingDeletions(ctx, x.Selectors, x.StartMs, x.EndMs)
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
 	if err != nil && !errors.Is(err, remote.ErrOlderNode) {
-		return fmt.Errorf("look for pending deletions: %w", err)
+		x.Warn(fmt.Sprintf("a pending deletion may hide selected samples, which `muster series deletions` shows: the search has failed: %v", err))
 	}
 	for _, d := range pending {
 		cause := fmt.Sprintf("the pending deletion %d", d.ID)

@@ -35,6 +35,8 @@ type lostBlock struct {
 	contents
 	LastMs  int64  `json:"last_ms"`
 	Missing uint64 `json:"missing"`
+	// Reported is true if a run has reported the loss with a Missing of 0. Later runs cannot find out more.
+	Reported bool `json:"reported,omitzero"`
 }
 
 func (l lostBlock) of(p *part) Loss {
@@ -46,6 +48,9 @@ func (l lostBlock) of(p *part) Loss {
 func (x *exporter) checkBlock(ctx context.Context, id ulid.ULID, samples uint64) (lastMs int64, _ error) {
 	if _, err := os.Stat(x.blockDir(id)); err != nil {
 		return 0, err
+	}
+	if meta, err := blockdir.Read(x.blockDir(id), id); err != nil && meta.ULID == id { // no export writes another version
+		return 0, fmt.Errorf("%w: %w", blockdir.ErrDamaged, err)
 	}
 	block, err := blockdir.OpenStream(ctx, x.blockDir(id), id)
 	if err != nil {
@@ -82,6 +87,9 @@ func (x *exporter) checkBlocks(ctx context.Context) error {
 		p := x.progress.Parts[i]
 		if !p.Block.IsZero() {
 			lastMs, err := x.checkBlock(ctx, p.Block, p.Samples)
+			if err == nil && p.Fingerprint == 0 {
+				p.contents, err = x.block(ctx, p.Block).contents(lastMs)
+			}
 			switch {
 			case err == nil:
 				p.LastMs = &lastMs
@@ -154,7 +162,7 @@ func (x *exporter) mergeReturned(ctx context.Context, p *part, id ulid.ULID) err
 	return x.progress.putWithout(*p, id)
 }
 
-// settleLosses compares a part's lost blocks with its current block, and forgets those that no longer lack samples.
+// settleLosses compares a part's lost blocks with its current block, and forgets those whose samples it has.
 func (x *exporter) settleLosses(ctx context.Context, p *part) error {
 	var open []lostBlock
 	for _, lost := range p.Lost {
@@ -166,26 +174,26 @@ func (x *exporter) settleLosses(ctx context.Context, p *part) error {
 			has.Fingerprint = 0
 		}
 		lost.Missing = lost.Samples - min(has.Samples, lost.Samples)
-		switch {
-		case lost.Missing > 0:
+		if has != lost.contents {
 			open = append(open, lost)
-		case has != lost.contents: // no later run can find out more
-			x.doubtful = append(x.doubtful, lost.of(p))
 		}
 	}
 	p.Lost = open
 	return nil
 }
 
-// losses returns the losses to report, and warns of blocks that no export has written. A Prometheus that opens the
+// reportLosses returns the losses to report, and warns of blocks that no export has written. A Prometheus that opens the
 // directory may compact blocks into such a block, which is no loss.
-func (x *exporter) losses() []Loss {
-	all := append([]Loss{}, x.doubtful...)
+func (x *exporter) reportLosses(ctx context.Context) []Loss {
+	all := []Loss{}
 	own := map[ulid.ULID]bool{}
 	for _, p := range x.progress.Parts {
 		own[p.Block] = true
-		for _, lost := range p.Lost {
-			all = append(all, lost.of(&p))
+		for i, lost := range p.Lost {
+			if !lost.Reported {
+				all = append(all, lost.of(&p))
+			}
+			p.Lost[i].Reported = lost.Missing == 0
 		}
 	}
 	others, _ := blockdir.List(x.Dir, ulid.ParseStrict, func(id ulid.ULID) bool { return !own[id] }) // unreadable blocks excuse no loss
@@ -193,10 +201,14 @@ func (x *exporter) losses() []Loss {
 		x.Warn(fmt.Sprintf("%s has %s that no export has written, such as %s, which may repeat samples: Prometheus writes blocks when it opens a directory",
 			x.Dir, display.Plural(len(others), "block"), others[0].ULID))
 	}
-	slices.SortFunc(all, func(a, b Loss) int { return a.Start.Compare(b.Start) })
-	return slices.DeleteFunc(all, func(l Loss) bool {
-		return slices.ContainsFunc(others, func(b blockdir.Block) bool {
-			return b.Stats.NumSamples >= l.Samples && slices.Contains(b.Compaction.Sources, l.Block)
-		})
-	})
+	for _, b := range others {
+		isSource := func(l Loss) bool { return slices.Contains(b.Compaction.Sources, l.Block) }
+		if !slices.ContainsFunc(all, isSource) {
+			continue
+		}
+		if _, err := x.checkBlock(ctx, b.ULID, b.Stats.NumSamples); err == nil {
+			all = slices.DeleteFunc(all, isSource)
+		}
+	}
+	return all
 }

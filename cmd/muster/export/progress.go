@@ -76,6 +76,18 @@ type part struct {
 	Lost    []lostBlock `json:"lost,omitempty"`
 }
 
+// lastSampleMs returns the last time of the part's block and of its lost blocks, or else its start.
+func (p *part) lastSampleMs() int64 {
+	last := p.StartMs
+	if p.LastMs != nil {
+		last = *p.LastMs
+	}
+	for _, lost := range p.Lost {
+		last = max(last, lost.LastMs)
+	}
+	return last
+}
+
 // progress is the content of the file progressName.
 type progress struct {
 	Identity string `json:"identity"`
@@ -152,7 +164,7 @@ func (p *progress) limitBlocks(maxMs int64) error {
 		if one.EndMs <= end {
 			continue
 		}
-		if len(one.Lost) > 0 || (!one.Block.IsZero() && *one.LastMs > end) {
+		if one.lastSampleMs() > end {
 			return fmt.Errorf("%w: the block from %s in %s reaches beyond %s", ErrLongerBlocks, remote.TimeText(one.StartMs), p.dir.Name(), remote.TimeText(end+1))
 		}
 		one.EndMs = end

@@ -340,6 +340,7 @@ func TestEqualCountsDoNotProveThatALossHasEnded(t *testing.T) {
 	got := b.export()
 	require.EqualValues(t, 2, got.Samples)
 	require.Len(t, got.Lost, 1)
+	require.Empty(t, b.export().Lost, "a doubt is reported once")
 }
 
 func TestAnExportThatIsInterruptedAtAnyRequestContinues(t *testing.T) {

@@ -2,13 +2,12 @@ package export
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
 
 	"github.com/muster-metrics/muster/cmd/muster/remote"
-	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
 // chooseLabelMode makes the client return the series as the directory has them. Release 0.8.0 added the tenant label for
@@ -38,12 +37,12 @@ func (x *exporter) chooseLabelMode(ctx context.Context, name string) error {
 	return p.save()
 }
 
-// hasAddedLabel reports whether earlier runs have added the tenant label. If the tenant writes the same label itself,
-// they have renamed it, so the label with the next prefix decides.
+// hasAddedLabel reports whether earlier runs have added the tenant label, which all series of a block then have. If the
+// tenant writes the same label itself, they have renamed it, so the label with the next prefix decides.
 func (x *exporter) hasAddedLabel(ctx context.Context, name string) (bool, error) {
 	x.Client.TenantLabel = remote.LabelOmitted
-	for ; ; name = "exported_" + name {
-		inBlocks, err := x.blocksHaveLabel(ctx, name)
+	for everywhere := true; ; everywhere = false {
+		inBlocks, err := x.blocksHaveLabel(ctx, name, everywhere)
 		if err != nil || !inBlocks {
 			return false, err
 		}
@@ -55,23 +54,27 @@ func (x *exporter) hasAddedLabel(ctx context.Context, name string) (bool, error)
 		if !written {
 			return true, nil
 		}
+		name = "exported_" + name
 	}
 }
 
-// blocksHaveLabel reports whether a series in the directory has a label whose value is the tenant's ID.
-func (x *exporter) blocksHaveLabel(ctx context.Context, name string) (bool, error) {
+// blocksHaveLabel reports whether some or all series of a block have a label whose value is the tenant's ID.
+func (x *exporter) blocksHaveLabel(ctx context.Context, name string, everywhere bool) (bool, error) {
 	for _, p := range x.progress.Parts {
-		if p.Block.IsZero() {
-			continue
-		}
-		index, err := blockdir.OpenIndex(x.blockDir(p.Block))
+		var with, without bool
+		err := x.block(ctx, p.Block)(func(all storage.ChunkSeriesSet) error {
+			for (!everywhere || !without) && all.Next() {
+				has := all.At().Labels().Get(name) == x.Tenant
+				with = with || has
+				without = without || !has
+			}
+			return all.Err()
+		})
 		if err != nil {
 			return false, err
 		}
-		series, err := index.Postings(ctx, name, x.Tenant)
-		found := err == nil && series.Next()
-		if err := errors.Join(err, index.Close()); err != nil || found {
-			return found, err
+		if with && (!everywhere || !without) {
+			return true, nil
 		}
 	}
 	return false, nil

@@ -44,10 +44,10 @@ func (x *exporter) endOfPart(start int64) int64 {
 
 // closingTime returns the end for a part that has finished times, so that further writes do not change its stamp.
 func (x *exporter) closingTime(p *part) int64 {
-	if p.StartMs >= x.finishedBefore() || p.LastMs == nil || len(p.Lost) > 0 {
+	if p.StartMs >= x.finishedBefore() {
 		return p.EndMs
 	}
-	return max(x.finishedBefore()-1, endOfWindow(*p.LastMs, widths[0]))
+	return max(x.finishedBefore()-1, endOfWindow(p.lastSampleMs(), widths[0]))
 }
 
 // adjustLevel chooses the width of the next parts from the samples in the last.

@@ -19,7 +19,7 @@ import (
 	"github.com/muster-metrics/muster/api/cause"
 )
 
-// Client sends the queries of one tenant.
+// Client sends the queries of one tenant. With a TenantLabel, it is not safe for concurrent use.
 type Client struct {
 	// Send sends a GET if the body is nil, and otherwise a POST.
 	Send func(ctx context.Context, path string, query url.Values, body []byte) (*http.Response, error)
@@ -29,6 +29,8 @@ type Client struct {
 	TenantLabel LabelMode
 	// SharedToken is true if the token covers several tenants.
 	SharedToken bool
+
+	incarnation string // of the tenant in the first response that named it
 }
 
 // A LabelMode determines whether a node adds the tenant label to the series.
@@ -117,7 +119,7 @@ func (c *Client) attempt(ctx context.Context, one call) (mayPass bool, _ error) 
 	if resp.StatusCode != http.StatusOK {
 		return c.refused(resp, one)
 	}
-	if err := c.checkLabelMode(resp.Header); err != nil {
+	if err := errors.Join(c.checkLabelMode(resp.Header), c.checkIncarnation(resp.Header)); err != nil {
 		return false, err
 	}
 	var incomplete error
@@ -145,6 +147,18 @@ func (c *Client) checkLabelMode(h http.Header) error {
 	return nil
 }
 
+// checkIncarnation returns an error if a response is from another tenant of the same ID than the earlier responses.
+func (c *Client) checkIncarnation(h http.Header) error {
+	switch incarnation := h.Get("Muster-Tenant-Incarnation"); {
+	case incarnation == "":
+	case c.incarnation == "":
+		c.incarnation = incarnation
+	case incarnation != c.incarnation:
+		return errors.New("the tenant was deleted and created again while its samples were read")
+	}
+	return nil
+}
+
 func incompleteReason(h http.Header) string {
 	causes, _ := cause.Read(h)
 	switch {
@@ -168,7 +182,8 @@ func (c *Client) refused(resp *http.Response, one call) (mayPass bool, _ error) 
 	case status == http.StatusUnprocessableEntity || status == http.StatusGatewayTimeout || problem.ErrorType == "timeout":
 		return false, fmt.Errorf("%w: %w", errTooLarge, c.Refusal(status, body))
 	case problem.ErrorType == "unavailable":
-		return !one.tolerant, &IncompleteError{one.mint, one.maxt, problem.Error}
+		// A lookup accepts a partial response, so this error means that the node is busy.
+		return !one.tolerant || one.body == nil, &IncompleteError{one.mint, one.maxt, problem.Error}
 	default:
 		return status == http.StatusTooManyRequests || status >= http.StatusInternalServerError, c.Refusal(status, body)
 	}

@@ -7,7 +7,6 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -41,7 +40,7 @@ func selecting(path string, mint, maxt int64, selectors ...[]*labels.Matcher) ca
 	one := call{path: path, mint: mint, maxt: maxt, query: url.Values{"start": seconds(mint), "end": seconds(maxt)}}
 	for _, selector := range selectors {
 		var texts []string
-		for _, m := range withName(selector) {
+		for _, m := range orAll(selector) {
 			texts = append(texts, m.String())
 		}
 		one.query.Add("match[]", "{"+strings.Join(texts, ",")+"}")
@@ -74,10 +73,10 @@ func (c *Client) MayHaveSeries(ctx context.Context, selector []*labels.Matcher, 
 	return false, err
 }
 
-// withName adds a matcher that does not match the empty label set, unless the selector has one.
-func withName(selector []*labels.Matcher) []*labels.Matcher {
-	if slices.ContainsFunc(selector, func(m *labels.Matcher) bool { return !m.Matches("") }) {
+// orAll returns the selector or, if that is empty, a selector of all series. Imported series may lack a metric name.
+func orAll(selector []*labels.Matcher) []*labels.Matcher {
+	if len(selector) > 0 {
 		return selector
 	}
-	return append(slices.Clip(selector), labels.MustNewMatcher(labels.MatchNotEqual, model.MetricNameLabel, ""))
+	return []*labels.Matcher{labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")}
 }

@@ -47,7 +47,7 @@ type part struct {
 
 // NewReader returns a Reader for a selector.
 func (c *Client) NewReader(selector []*labels.Matcher) *Reader {
-	return &Reader{client: c, parts: []part{{matchers: withName(selector)}}}
+	return &Reader{client: c, parts: []part{{matchers: orAll(selector)}}}
 }
 
 // Read adds the samples of an inclusive range of Unix milliseconds to a Spool.

@@ -55,8 +55,8 @@ type PendingDeletion struct {
 func (c *Client) PendingDeletions(ctx context.Context, selectors [][]*labels.Matcher, mint, maxt int64) (found []PendingDeletion, _ error) {
 	one := selecting("/api/v1/export/hidden", mint, maxt, selectors...)
 	one.optional = true
-	_, err := c.get(ctx, one, &found)
-	if errors.As(err, new(*IncompleteError)) {
+	header, err := c.get(ctx, one, &found)
+	if header != nil && errors.As(err, new(*IncompleteError)) {
 		return found, nil
 	}
 	return found, err
