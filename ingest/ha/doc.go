@@ -33,4 +33,25 @@
 // A wrong choice, or one that differs between nodes, cannot lose samples: a sample is dropped only
 // if a quorum has samples that cover it. After a restart, a replica determines coverage from its
 // stored samples (replica/storedcoverage.go).
+//
+// # Edge cases
+//
+//   - A standby fills gaps longer than 1.4 times the series' recent scrape interval, estimated from both servers. Gaps
+//     may remain in the two scrapes after a series' first, or if the preferred sender constantly misses scrapes while
+//     the standby is unreachable or there are several standbys.
+//   - After a loss of quorum, samples of the two servers can be stored less than 0.4 intervals apart.
+//   - A sample waits beyond failover, by default up to 80 s, if the preferred sender's next scrape is not due yet, or a
+//     replica that is needed for the decision is down.
+//   - Both copies are stored if the servers scrape more than twice failover apart, or send a scrape more than two
+//     thirds of failover after it began.
+//   - If two standbys send the same missing scrape simultaneously, both copies may be stored.
+//   - Replicas track only in memory which sender covers which times. For earlier times, as after a restart, they
+//     consult stored samples, which do not identify their sender. A series with one stored sample may then get both
+//     copies. If a standby has filled a gap or the node has no leader, a late sample between two consecutive stored
+//     scrapes counts as covered, even if one sender sent all three.
+//   - If the preferred sender's scrape fails while the standby is unreachable, the stale marker hides the series until
+//     either sender's next sample. If a standby dies just before a series ends, no marker is stored, and queries return
+//     the series for five more minutes.
+//   - Samples stored from a waiting request count against samples_per_second on every retry, and other tenants' samples
+//     in the same Thanos router message count as acknowledged each time. Covered samples count against no limit.
 package ha

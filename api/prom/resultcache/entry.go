@@ -3,6 +3,14 @@
 // Nothing invalidates an entry. Instead, every query fetches the current stamps before it reads samples, and reuses
 // only the steps for whose reach they are unchanged; see docs/decisions/result-cache.md.
 //
+// This is exact because blocks are immutable, a commit changes its stamp before it is acknowledged, and stamps are read
+// before samples. A commit's stamp is removed only once its samples are in a block. A result is stored only if it came
+// from the members and the catalogue that supplied the stamps, without conflicting values. Deletions of series and the
+// cluster's settings are part of the key.
+//
+// PromQL does not report which step caused a note. A note is therefore kept while the query has all steps of an
+// evaluation that caused it. Otherwise the remaining steps are evaluated again.
+//
 // A PromQL note may appear for two positions in the expression, and a subquery's note may remain for one step after
 // its cause has left the range.
 package resultcache
