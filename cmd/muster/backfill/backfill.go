@@ -68,6 +68,9 @@ func Run(ctx context.Context, o Options) ([]Outcome, error) {
 	if err := o.checkInputs(ctx); err != nil {
 		return nil, err
 	}
+	if err := o.checkFixedTimes(); err != nil {
+		return nil, err
+	}
 	if err := o.checkAlerts(ctx); err != nil {
 		return nil, err
 	}
@@ -100,6 +103,11 @@ func Run(ctx context.Context, o Options) ([]Outcome, error) {
 	var all []Outcome
 	for _, r := range b.inputs.recorders {
 		r.outcome.Different, r.outcome.Outdated = r.differences.finish()
+		if r.outcome.Outdated.Count+r.outcome.Conflicts.Count > 0 {
+			if r.outcome.replaceableMs, err = o.firstReplaceable(ctx, r.Name()); err != nil {
+				return nil, err
+			}
+		}
 		all = append(all, r.outcome)
 	}
 	return all, nil

@@ -115,6 +115,13 @@ func (r *recorder) compare(ctx context.Context, t int64, stored storedTime, foun
 	return c, nil
 }
 
+// unyielded returns the samples whose series and value the evaluation does not yield.
+func (e evaluation) unyielded(samples sampleMap) sampleMap {
+	left := maps.Clone(samples)
+	maps.DeleteFunc(left, func(hash uint64, s promql.Sample) bool { return e.has(hash) && sameValue(s, e.samples[hash]) })
+	return left
+}
+
 // sameValue reports whether two samples differ at most by rounding.
 func sameValue(a, b promql.Sample) bool {
 	if a.H == nil || b.H == nil {

@@ -187,3 +187,63 @@ func TestTheReplacementRemovesOnlyTheOutdatedResults(t *testing.T) {
 		require.Len(t, n.samples(replaced.Selector, replaced.Start.UnixMilli(), n.timeAt(50)+shift), 1)
 	}
 }
+
+// everyMinutes returns a constant series with a longer interval than the group's, which covers the default range.
+func everyMinutes(text string, minutes int64, v float64) promql.Vector {
+	return slices.DeleteFunc(always(text, v), func(s promql.Sample) bool { return (s.T-t0)%(minutes*minute) != 0 })
+}
+
+func TestNothingIsWrittenBetweenSparseResultsWithoutInputs(t *testing.T) {
+	for _, expr := range []string{"sum(m)", "sum(m) or vector(0)"} {
+		n := newTenant(t, group(`{record: 'r:a', expr: '`+expr+`'}`))
+		n.write(everyMinutes("r:a", 3, 5))
+		n.options.EndMs = t0 + 2*hour - 2*minute - 1
+		require.Zero(t, n.backfill()[0].Samples, expr)
+	}
+}
+
+func TestAShortGapIsFilledIfTheExpressionNeedsNoInput(t *testing.T) {
+	n := newTenant(t, group(`{record: 'r:a', expr: 'absent(m)'}`))
+	n.write(everyMinutes("r:a", 3, 1))
+	require.Equal(t, 80, n.backfill()[0].Filled)
+}
+
+func TestAnOutdatedRangeIsFoundInResultsAtALongerInterval(t *testing.T) {
+	n := newTenant(t, group(`{record: 'r:a', expr: m}`))
+	for job := range 10 {
+		n.write(always(fmt.Sprintf(`m{job="%d"}`, job), 1))
+		stored := everyMinutes(fmt.Sprintf(`r:a{job="%d"}`, job), 5, 1)
+		for i, s := range stored {
+			if job == 0 && s.T >= t0+30*minute && s.T < t0+90*minute {
+				stored[i].F = 2
+			}
+		}
+		n.write(stored)
+	}
+	require.EqualValues(t, 12, n.backfill()[0].Outdated.Count)
+}
+
+func TestALongBackfillFindsTheOutdatedRangeOfAShortOne(t *testing.T) {
+	n := newTenant(t, strings.Replace(group(`{record: 'r:a', expr: m}`), "1m", "10m", 1))
+	first := n.timeAt(0)
+	for i := range int64(20 * 144) {
+		at := first + i*10*minute
+		stored := 1.0
+		if i/144 == 8 && i%3 != 0 { // two of three values of one day
+			stored = 2
+		}
+		n.write(series("m", at, at+1, func(float64) float64 { return 1 }), series("r:a", at, at+1, func(float64) float64 { return stored }))
+	}
+	n.options.NowMs = t0 + 30*day
+	for _, days := range [][2]int64{{8, 9}, {0, 9}, {0, 20}} {
+		n.options.StartMs = first + days[0]*day
+		n.options.EndMs = first + days[1]*day - 1
+		require.EqualValues(t, 96, n.backfill()[0].Outdated.Count, "days %v", days)
+	}
+}
+
+func TestASendersSeriesOfTheSameNameAreNotOutdatedResults(t *testing.T) {
+	n := newTenant(t, group(`{record: 'r:a', expr: m, labels: {source: rule}}`))
+	n.live(t0, t0+2*hour, 0, always("m", 1), always(`r:a{job="scraped"}`, 7))
+	n.requireSettled()
+}

@@ -2,6 +2,8 @@ package backfill
 
 import (
 	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/muster-metrics/muster/cluster/state"
 )
 
 // Late samples change a few results, for about as long as they were late. Differences are outdated results if they last, or
@@ -11,8 +13,10 @@ const (
 	minLastingTimes = 3
 	minLastingMs    = 15 * 60 * 1000
 	// Differences are frequent if they affect more than one of frequentShare values, at minFrequentTimes times.
+	// That is checked for the whole range, and for each period of periodMs.
 	frequentShare    = 10
 	minFrequentTimes = 10
+	periodMs         = state.Day
 )
 
 // A Finding describes stored results that disagree with their rule.
@@ -41,11 +45,39 @@ func (f *Finding) add(other Finding) {
 // differences counts the stored values that differ from the expression.
 type differences struct {
 	intervalMs int64
+	// runs holds the consecutive differences of each series up to the last compared time. Ended runs are lasting or brief.
+	runs    map[uint64]streak
+	lasting Finding
+	// whole covers all times. period begins at periodStartMs, and follows a period with comparedBefore values.
+	whole, period                 tally
+	periodStartMs, comparedBefore int64
+	// frequent holds the brief runs of the periods in which they are frequent.
+	frequent Finding
+}
+
+// A streak is a run of differences in one series.
+type streak struct {
+	Finding
+	// coveredMs leaves out the gaps in the results.
+	coveredMs int64
+}
+
+// A tally counts the comparisons of a time range.
+type tally struct {
 	// compared counts values, and times the evaluation times with a difference.
 	compared, times int64
-	// runs holds the consecutive differences of each series up to the last compared time. Ended runs are lasting or brief.
-	runs           map[uint64]Finding
-	lasting, brief Finding
+	brief           Finding
+}
+
+func (c *tally) count(compared int, differs bool) {
+	c.compared += int64(compared)
+	if differs {
+		c.times++
+	}
+}
+
+func (c *tally) isFrequentAmong(values int64) bool {
+	return c.brief.Count*frequentShare > values && c.times >= minFrequentTimes
 }
 
 // add takes the number of values that were compared at an evaluation time, and those that differ.
@@ -53,13 +85,20 @@ func (d *differences) add(t int64, compared int, different sampleMap) {
 	if compared == 0 {
 		return
 	}
-	d.compared += int64(compared)
-	if len(different) > 0 {
-		d.times++
-	}
 	d.endRuns(different)
+	if t >= d.periodStartMs+periodMs {
+		d.endPeriod()
+		d.periodStartMs = t
+	}
+	d.whole.count(compared, len(different) > 0)
+	d.period.count(compared, len(different) > 0)
 	for hash, s := range different {
 		run := d.runs[hash]
+		stepMs := d.intervalMs
+		if run.Count > 0 && t-run.EndMs <= lookbackMs { // the results may have a longer interval
+			stepMs = t - run.EndMs
+		}
+		run.coveredMs += stepMs
 		run.add(Finding{Count: 1, StartMs: t, EndMs: t, Example: s.Metric})
 		d.runs[hash] = run
 	}
@@ -71,23 +110,35 @@ func (d *differences) endRuns(continued sampleMap) {
 			continue
 		}
 		delete(d.runs, hash)
-		if run.Count >= minLastingTimes && run.Count*d.intervalMs >= minLastingMs {
-			d.lasting.add(run)
+		if run.Count >= minLastingTimes && run.coveredMs >= minLastingMs {
+			d.lasting.add(run.Finding)
 		} else {
-			d.brief.add(run)
+			d.whole.brief.add(run.Finding)
+			d.period.brief.add(run.Finding)
 		}
 	}
+}
+
+func (d *differences) endPeriod() {
+	if d.period.isFrequentAmong(max(d.period.compared, d.comparedBefore)) { // the last period may be short
+		d.frequent.add(d.period.brief)
+	}
+	d.comparedBefore = d.period.compared
+	d.period = tally{}
 }
 
 // finish returns all differences, and those that late samples do not explain.
 func (d *differences) finish() (all, outdated Finding) {
 	d.endRuns(nil)
+	d.endPeriod()
+	whole := d.whole
 	all = d.lasting
-	all.add(d.brief)
-	areFrequent := d.brief.Count*frequentShare > d.compared && d.times >= minFrequentTimes
-	areMost := d.brief.Count*2 > d.compared && (d.times >= minLastingTimes || d.times*d.intervalMs >= minLastingMs) // in a short range
-	if areFrequent || areMost {
+	all.add(whole.brief)
+	areMost := whole.brief.Count*2 > whole.compared && (whole.times >= minLastingTimes || whole.times*d.intervalMs >= minLastingMs) // in a short range
+	if whole.isFrequentAmong(whole.compared) || areMost {
 		return all, all
 	}
-	return all, d.lasting
+	outdated = d.lasting
+	outdated.add(d.frequent)
+	return all, outdated
 }

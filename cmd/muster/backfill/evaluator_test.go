@@ -154,3 +154,12 @@ func TestAnInterruptedRunReturnsTheContextsError(t *testing.T) {
 	_, err = Run(ctx, o)
 	require.ErrorIs(t, err, context.Canceled)
 }
+
+func TestARuleMayReadAResultAtAFixedTimeBeforeTheStart(t *testing.T) {
+	n := newTenant(t, group(fmt.Sprintf(`{record: 'r:a', expr: m}, {record: 'r:growth', expr: 'r:a / r:a @ %d'}`, (t0-30*minute)/1000)))
+	n.write(always("m", 6), series("r:a", t0-hour, t0-20*minute, func(float64) float64 { return 2 }))
+	require.Equal(t, 120, n.backfill()[1].Filled)
+	for _, s := range n.samples("r:growth", 0, math.MaxInt64) {
+		require.EqualValues(t, 3, s.F)
+	}
+}

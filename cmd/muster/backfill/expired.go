@@ -20,6 +20,9 @@ import (
 // MarginMs is how long before their expiry samples count as expired.
 const MarginMs = state.Day / 24
 
+// replacementMs is the time that a replacement of results may take. By default, their erasure alone takes over three days.
+const replacementMs = 7 * state.Day
+
 // Expired selects the samples that have expired, or are about to. A record's ID is 0, unless it is a step in the
 // control state.
 type Expired deleted.Set
@@ -139,6 +142,30 @@ func (o Options) firstTimeFor(ctx context.Context, read ruler.Read) (first int64
 		}
 		if applies {
 			first = after
+		}
+	}
+	return first, nil
+}
+
+// firstReplaceable returns the first time at which the rules of a name will still have their inputs after a replacement, or 0
+// if the start is such a time.
+func (o Options) firstReplaceable(ctx context.Context, name string) (first int64, _ error) {
+	o.Expired = slices.Clone(o.Expired)
+	for i, r := range o.Expired {
+		if r.ID == 0 { // a step does not advance
+			o.Expired[i].MaxTime += replacementMs
+		}
+	}
+	for _, rule := range o.Rules {
+		if rule.Name() != name {
+			continue
+		}
+		for _, read := range rule.reads {
+			after, err := o.firstTimeFor(ctx, read)
+			if err != nil {
+				return 0, err
+			}
+			first = max(first, after)
 		}
 	}
 	return first, nil

@@ -35,6 +35,10 @@ type Outcome struct {
 
 	rule     *Rule
 	newestMs int64 // the timestamp of the last new sample
+	// irreplaceable holds the ascending ranges of unchecked times whose results the expression does not yield.
+	irreplaceable [][2]int64
+	// replaceableMs is the first time whose inputs outlast a replacement.
+	replaceableMs int64
 }
 
 func (o *Outcome) count(filled, hasResults bool) {
@@ -45,6 +49,18 @@ func (o *Outcome) count(filled, hasResults bool) {
 		o.Present++
 	default:
 		o.Empty++
+	}
+}
+
+func (o *Outcome) countUnchecked(t int64, isIrreplaceable bool) {
+	o.Unchecked++
+	last := len(o.irreplaceable) - 1
+	switch {
+	case !isIrreplaceable:
+	case last >= 0 && o.irreplaceable[last][1] == t-o.rule.group.Interval().Milliseconds():
+		o.irreplaceable[last][1] = t
+	default:
+		o.irreplaceable = append(o.irreplaceable, [2]int64{t, t})
 	}
 }
 
@@ -60,6 +76,8 @@ type Replacement struct {
 	Start, End time.Time
 	// Interval is the group's interval. The time after End may need stale markers.
 	Interval time.Duration
+	// IsPartial is true if the range leaves out results that could not be computed again. Start is zero if none are left.
+	IsPartial bool
 }
 
 // ReplacementOf returns the deletion for a finding of a result of Run.
@@ -68,11 +86,29 @@ func (o *Outcome) ReplacementOf(f Finding) Replacement {
 	for _, m := range o.rule.selectorFor(f.Example) {
 		texts = append(texts, m.String())
 	}
-	half := o.rule.group.Interval() / 2
-	return Replacement{
-		Selector: "{" + strings.Join(texts, ",") + "}",
-		Interval: o.rule.group.Interval(),
-		Start:    time.UnixMilli(f.StartMs).Add(-half).Truncate(time.Second),
-		End:      time.UnixMilli(f.EndMs).Add(half).Truncate(time.Second).Add(time.Second),
+	interval := o.rule.group.Interval()
+	replaced := Replacement{Selector: "{" + strings.Join(texts, ",") + "}", Interval: interval}
+	firstMs, lastMs := o.replaceableRange(f)
+	replaced.IsPartial = firstMs != f.StartMs || lastMs != f.EndMs
+	if firstMs <= lastMs {
+		replaced.Start = time.UnixMilli(firstMs).Add(-interval / 2).Truncate(time.Second)
+		replaced.End = time.UnixMilli(lastMs).Add(interval / 2).Truncate(time.Second).Add(time.Second)
 	}
+	return replaced
+}
+
+// replaceableRange returns the first range of a finding's evaluation times that a later backfill can compute. It may be empty.
+func (o *Outcome) replaceableRange(f Finding) (firstMs, lastMs int64) {
+	intervalMs := o.rule.group.Interval().Milliseconds()
+	firstMs = f.StartMs
+	if o.replaceableMs > firstMs {
+		firstMs = o.rule.group.SampleTimeFrom(min(o.replaceableMs, f.EndMs+1))
+	}
+	for _, span := range o.irreplaceable {
+		if span[0] > firstMs {
+			return firstMs, min(f.EndMs, span[0]-intervalMs)
+		}
+		firstMs = max(firstMs, span[1]+intervalMs)
+	}
+	return firstMs, f.EndMs
 }

@@ -54,7 +54,7 @@ func newRecorder(of *run, i int, last end) *recorder {
 	r := &recorder{
 		Rule: rule, run: of, intervalMs: intervalMs, earlyReaders: earlyReadersOf(of.Rules, i), window: firstStride,
 		own: newEvaluator(rule, of, intervalMs), shifted: newEvaluator(rule, of, intervalMs),
-		added: map[uint64]*promql.Series{}, differences: differences{intervalMs: intervalMs, runs: map[uint64]Finding{}},
+		added: map[uint64]*promql.Series{}, differences: differences{intervalMs: intervalMs, runs: map[uint64]streak{}},
 		outcome: Outcome{Rule: rule.Name(), Namespace: rule.group.Namespace, Group: rule.group.Group, EndMs: last.ms, EndReason: last.reason, rule: rule},
 	}
 	for _, sibling := range rule.siblings {
@@ -133,6 +133,9 @@ func (r *recorder) recordTime(ctx context.Context, t int64, stored storedTime) e
 	if err != nil {
 		return err
 	}
+	if len(stored.results) == 0 && !found.hasInputs && found.err == nil { // results at a longer interval may have outlived their inputs
+		stored.results = found.unyielded(stored.bridged)
+	}
 	if err := r.dropSiblings(ctx, t, stored, found); err != nil {
 		return err
 	}
@@ -140,7 +143,7 @@ func (r *recorder) recordTime(ctx context.Context, t int64, stored storedTime) e
 	var missing sampleMap
 	switch failure := found.err; {
 	case hasResults && !found.hasInputs: // the results may have outlived their inputs
-		r.outcome.Unchecked++
+		r.outcome.countUnchecked(t, len(found.unyielded(stored.results)) > 0)
 	case errors.As(failure, new(promql.ErrTooManySamples)):
 		return fmt.Errorf("one evaluation needs more than %d samples in memory: record its parts first", maxSamples)
 	case failure != nil:
@@ -181,6 +184,8 @@ func (r *recorder) findMissing(ctx context.Context, t int64, stored storedTime, 
 		r.outcome.Conflicts.add(Finding{Count: 1, StartMs: t, EndMs: t, Example: example.Metric})
 		c.missing = nil
 	} else {
+		own := r.results()
+		maps.DeleteFunc(c.extra, func(_ uint64, s promql.Sample) bool { return !matches(own, s.Metric) }) // a sender may write the name too
 		maps.Copy(c.changed, c.extra)
 		maps.Copy(c.changed, c.ended)
 	}

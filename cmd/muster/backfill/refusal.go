@@ -28,12 +28,16 @@ func refuse(sorted []*Rule, reasons map[*Rule]string) error {
 	if i < 0 {
 		return nil
 	}
-	mayBeRefused := func(r *Rule) bool { return reasons[r] != "" || r.mayReadItself() }
+	mayBeRefused := func(r *Rule) bool { return reasons[r] != "" || r.mayReadItself() || r.readsResultsAtFixedTime() }
 	return &RefusedError{Rule: sorted[i].Name(), Reason: reasons[sorted[i]], Others: namesWithout(sorted, mayBeRefused)}
 }
 
 func (r *Rule) mayReadItself() bool {
 	return slices.ContainsFunc(r.parents, func(p parent) bool { return p.Rule == r })
+}
+
+func (r *Rule) readsResultsAtFixedTime() bool {
+	return slices.ContainsFunc(r.parents, func(p parent) bool { return p.read.AtMs != nil })
 }
 
 // checkExpressions refuses the rules whose text shows that they cannot be evaluated. It takes the results of inOrder.
@@ -55,9 +59,9 @@ func (r *Rule) reasonToRefuse(computed []*Rule) string {
 		}
 	}
 	for _, p := range r.parents {
-		readsAhead := p.read.Offset < 0 || p.read.AtMs != nil
+		readsAhead := p.read.Offset < 0 && p.read.AtMs == nil
 		if readsAhead && p.Rule != r && slices.Contains(computed, p.Rule) {
-			return fmt.Sprintf("it may read later results of %s, so that rule needs an earlier backfill of its own", state.Quote(p.Name()))
+			return laterResultsReason(p)
 		}
 		isConfusable := func(other parent) bool { return other.delay != p.delay && other.mayEqual(p.Rule) }
 		if p.isNamed() && p.isLate() && slices.ContainsFunc(r.parents, isConfusable) {
@@ -65,6 +69,24 @@ func (r *Rule) reasonToRefuse(computed []*Rule) string {
 		}
 	}
 	return ""
+}
+
+func laterResultsReason(p parent) string {
+	return fmt.Sprintf("it may read later results of %s, so that rule needs an earlier backfill of its own", state.Quote(p.Name()))
+}
+
+// checkFixedTimes refuses the rules whose @ modifier reads results of this run from after the start.
+func (o Options) checkFixedTimes() error {
+	reasons := map[*Rule]string{}
+	for _, r := range o.Rules {
+		for _, p := range r.parents {
+			readsAhead := p.read.AtMs != nil && *p.read.AtMs-p.read.Offset.Milliseconds() > o.StartMs
+			if readsAhead && p.Rule != r && slices.Contains(o.Rules, p.Rule) {
+				reasons[r] = laterResultsReason(p)
+			}
+		}
+	}
+	return refuse(o.Rules, reasons)
 }
 
 // checkAlerts refuses the rules that read the series of alerts, unless the tenant has such series from before the start.

@@ -53,7 +53,7 @@ func (r *recorder) readStored(ctx context.Context, firstMs, lastMs int64) (*stor
 	in := r.run.inputs
 	in.reset()
 	marginMs := max(r.intervalMs/2, lookbackMs)
-	q, err := in.queryable(querier{}).Querier(firstMs-marginMs, min(lastMs+marginMs, r.outcome.EndMs+r.intervalMs/2))
+	q, err := in.queryable(querier{}).Querier(firstMs-marginMs, lastMs+marginMs)
 	if err != nil {
 		return nil, err
 	}

@@ -131,13 +131,25 @@ func (b *backfillRun) reportComparison(r backfill.Outcome) {
 
 func (b *backfillRun) replacementAdvice(r backfill.Outcome, f backfill.Finding) string {
 	replaced := r.ReplacementOf(f)
+	if replaced.Start.IsZero() {
+		return "Do not delete the results: their inputs are missing, or may expire before a deletion is erased. " + b.undoAdvice()
+	}
 	start, end := remote.TimeText(replaced.Start.UnixMilli()), remote.TimeText(min(replaced.End.UnixMilli(), b.listing.ListedMs))
 	command := func(verb, args string) string {
 		return onSameNode(b.c, strings.TrimSpace("muster "+verb+" --tenant "+shell.Word(b.Tenant)+" "+args))
 	}
-	again := b.command(remote.TimeText(f.StartMs), remote.TimeText(replaced.End.Add(replaced.Interval).UnixMilli()), []string{r.Rule})
-	return fmt.Sprintf("If the tenant still has all inputs, replace the results: run `%s`; once `%s` shows it as erased, run `%s` and `%s`. "+
-		"If a recent backfill wrote them, it is faster to undo its import and to repeat it: see `%s`",
+	// The deletion also removes the results of other rules of the name, which may have earlier timestamps.
+	again := b.command(start, remote.TimeText(replaced.End.Add(replaced.Interval).UnixMilli()), []string{r.Rule})
+	text := fmt.Sprintf("If the tenant still has all inputs, and no sender writes these series, replace the results: run `%s`; once `%s` shows it as erased, run `%s` and `%s`. ",
 		command("series delete", fmt.Sprintf("--start %s --end %s %s", start, end, shell.Word(replaced.Selector))),
-		command("series deletions", ""), command("series forget", "NUMBER"), again, command("bucket imports", ""))
+		command("series deletions", ""), command("series forget", "NUMBER"), again)
+	if replaced.IsPartial {
+		text += "That covers only a part of the range, because the inputs of other results are missing or expire soon. "
+	}
+	return text + b.undoAdvice()
+}
+
+func (b *backfillRun) undoAdvice() string {
+	return "If a recent backfill wrote them, it is faster to undo its import and to repeat it: see `" +
+		onSameNode(b.c, "muster bucket imports --tenant "+shell.Word(b.Tenant)) + "`"
 }
