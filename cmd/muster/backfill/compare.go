@@ -104,7 +104,7 @@ func (r *recorder) compare(ctx context.Context, t int64, stored storedTime, foun
 		nearest = evaluations[timestamps[0]]
 	}
 	for hash, s := range found.samples {
-		if marker, isEnded := stored.markers[hash]; isEnded && marker.T == t {
+		if marker, isEnded := stored.markers[hash]; isEnded && evaluations[marker.T].has(hash) {
 			c.compared++
 			c.ended[hash] = marker
 		}

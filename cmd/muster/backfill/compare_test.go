@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
@@ -246,4 +247,23 @@ func TestASendersSeriesOfTheSameNameAreNotOutdatedResults(t *testing.T) {
 	n := newTenant(t, group(`{record: 'r:a', expr: m, labels: {source: rule}}`))
 	n.live(t0, t0+2*hour, 0, always("m", 1), always(`r:a{job="scraped"}`, 7))
 	n.requireSettled()
+}
+
+func TestSumsDoNotDoubleWhereResultsWithOtherLabelsAndTimestampsBeginOrEnd(t *testing.T) {
+	engine := promql.NewEngine(promql.EngineOpts{MaxSamples: 1e6, Timeout: time.Minute, Parser: expressions})
+	for _, shift := range shifts {
+		n := newTenant(t, group(`{record: 'r:a', expr: 'sum(m)'}`))
+		n.live(t0+30*minute, t0+90*minute, shift, always(`m{job="a"}`, 1))
+		last := n.lastResult("r:a")
+		n.write(series("r:a", last+minute, last+minute+1, func(float64) float64 { return stale }))
+		n.file = group(byJob)
+		first := n.backfill()[0].Conflicts
+		require.Equal(t, first, n.backfill()[0].Conflicts)
+		query, err := engine.NewRangeQuery(t.Context(), n.db, nil, "sum(r:a) != 1", time.UnixMilli(t0), time.UnixMilli(t0+2*hour), time.Second)
+		require.NoError(t, err)
+		doubled, err := query.Exec(t.Context()).Matrix()
+		require.NoError(t, err)
+		require.Empty(t, doubled, "shift %d", shift)
+		query.Close()
+	}
 }

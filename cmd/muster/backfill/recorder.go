@@ -201,9 +201,20 @@ func (r *recorder) fill(t int64, stored storedTime, missing sampleMap) {
 		r.add(hash, s)
 	}
 	isRecorded := len(stored.results) > 0 || r.outcome.Conflicts.EndMs == t // the former writer has ended its own series
+	endMs := t
+	if r.outcome.Conflicts.EndMs == t { // the series with other labels may begin earlier
+		for _, s := range stored.results {
+			endMs = min(endMs, s.T)
+		}
+	}
+	followsConflict := len(missing) > 0 && r.outcome.Conflicts.EndMs == t-r.intervalMs
 	for hash, s := range r.previous {
-		if _, continues := active[hash]; !continues && !stored.has(hash) && (s.isNew || !isRecorded) {
-			r.add(hash, promql.Sample{Metric: s.labels, T: t, F: math.Float64frombits(value.StaleNaN)})
+		_, continues := active[hash]
+		_, hasResult := stored.results[hash]
+		lacksMarker := !stored.has(hash) && (s.isNew || !isRecorded)
+		endsLate := followsConflict && !hasResult && stored.markers[hash].T > t
+		if !continues && (lacksMarker || endsLate) {
+			r.add(hash, promql.Sample{Metric: s.labels, T: endMs, F: math.Float64frombits(value.StaleNaN)})
 		}
 	}
 	r.previous = active
@@ -219,7 +230,7 @@ func (r *recorder) add(hash uint64, s promql.Sample) {
 		r.addedCount += s.H.Size() / 16
 	}
 	r.outcome.Samples++
-	r.outcome.newestMs = s.T
+	r.outcome.newestMs = max(r.outcome.newestMs, s.T)
 }
 
 // keepAdded encodes the added samples, unless one of them would expire.
