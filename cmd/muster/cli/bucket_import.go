@@ -15,6 +15,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/cmd/muster/export"
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/overlap"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
@@ -101,6 +102,9 @@ func (im *importRun) run(dir string) error {
 	defer im.cl.http.CloseIdleConnections()
 	if err := im.list(); err != nil {
 		return err
+	}
+	if gap := export.Shortfall(dir); gap != "" {
+		im.warn(gap)
 	}
 	blocks, err := ship.FindImports(dir, im.listing.Target, added)
 	if err == nil {

@@ -182,8 +182,12 @@ func exportFailure(err error) error {
 		f.Code, f.Next = exitUsage, "give a new directory, or the same tenant and flags to continue its export"
 	case errors.Is(err, export.ErrLongerBlocks):
 		f.Code, f.Next = exitUsage, "give a new directory for this --max-block-duration"
-	case errors.Is(err, export.ErrDiffers):
-		f.Next = "keep the exported tenant; import the directory into the other tenant again, and check that its retention keeps these samples"
+	case errors.Is(err, export.ErrNotExported):
+		f.Next = "undo the pending deletions or wait until they are final, and repeat the command without --skip-incomplete"
+	case errors.Is(err, export.ErrLacking):
+		f.Next = "import the directory into that tenant, check that its retention keeps these samples, and repeat the command"
+	case errors.Is(err, export.ErrOtherValues):
+		f.Next = "an import overwrites no value, so repeating it changes nothing: if you accept these values, continue without --compare"
 	case errors.Is(err, remote.ErrOlderNode):
 		f.Next = "use an upgraded node, or the same kind of token as the earlier runs"
 	case errors.As(err, new(*remote.IncompleteError)):

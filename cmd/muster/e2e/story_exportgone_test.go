@@ -1,7 +1,9 @@
 package e2e
 
 import (
+	"context"
 	"io"
+	"os"
 	"path/filepath"
 	"testing"
 
@@ -20,7 +22,7 @@ func TestAnExportFailsIfItsTenantIsDeletedMeanwhile(t *testing.T) {
 	withHistory(t, 1, func(t *testing.T, b *historyBed) {
 		b.importWith(nil, blocksOfAges(t, []string{"m"}, 3, 20, 400))
 		dir := t.TempDir()
-		hook := &progressHook{prefix: "exported day", call: func() { b.cli(0, "tenant", "delete", "a") }}
+		hook := &progressHook{prefix: "exported up to day", call: func() { b.cli(0, "tenant", "delete", "a") }}
 		code := cli.Run(t.Context(), []string{"muster", "tenant", "export", "a", dir, "--data-dir", b.nodes[0].cfg.DataDir}, io.Discard, hook)
 		require.NotZero(t, code, "the directory has %d of 3 samples", len(samplesInBlocks(t, dir)))
 	})
@@ -50,10 +52,31 @@ func TestAnExportHasImportedSeriesWithoutAName(t *testing.T) {
 func TestAnExportFailsIfItsTenantIsReplacedMeanwhile(t *testing.T) {
 	withHistory(t, 1, func(t *testing.T, b *historyBed) {
 		b.importWith(nil, blocksOfAges(t, []string{"m"}, 3, 400))
-		hook := &progressHook{prefix: "exported day", call: func() {
+		hook := &progressHook{prefix: "exported up to day", call: func() {
 			b.cli(0, "tenant", "delete", "a", "--now")
 			b.cli(0, "tenant", "create", "a")
 		}}
 		require.NotZero(t, cli.Run(t.Context(), []string{"muster", "tenant", "export", "a", t.TempDir(), "--data-dir", b.nodes[0].cfg.DataDir}, io.Discard, hook))
+	})
+}
+
+func TestAnImportWarnsOfAnIncompleteExport(t *testing.T) {
+	withHistory(t, 1, func(t *testing.T, b *historyBed) {
+		b.importWith(nil, blocksOfAges(t, []string{"m"}, 3, 400))
+		b.cli(0, "tenant", "create", "copy")
+		dir := t.TempDir()
+		restore := func() string { return b.messagesOf(0, "bucket", "import", "-t", "copy", "--dry-run", dir) }
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		hook := &progressHook{prefix: "exported", call: cancel}
+		require.NotZero(t, cli.Run(ctx, []string{"muster", "tenant", "export", "a", dir, "--data-dir", b.nodes[0].cfg.DataDir}, io.Discard, hook))
+		require.Contains(t, restore(), "is an incomplete export: its last run has not finished")
+		b.exportA(0, dir)
+		require.NotContains(t, restore(), "warning")
+		blocks, _ := filepath.Glob(filepath.Join(dir, "0*"))
+		require.NoError(t, os.RemoveAll(blocks[0]))
+		require.Contains(t, restore(), "is an incomplete export: it has lost 1 block")
+		b.exportA(0, dir)
+		require.NotContains(t, restore(), "warning")
 	})
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // readParts matches the progress of each part that an export has read, and captures its start.
-var readParts = regexp.MustCompile(`(?m)^(?:exported|no change in) day \d+/\d+, (\S+) to`)
+var readParts = regexp.MustCompile(`(?m)^(?:exported|no change) up to day \d+/\d+, (\S+) to`)
 
 // exportA exports tenant a through a node. It returns the messages, and the age of each part that was read.
 func (b *bed) exportA(i int, dir string, flags ...string) (messages string, read []time.Duration) {
@@ -43,7 +43,7 @@ func TestARepeatedExportReadsOnlyWhatMayHaveChanged(t *testing.T) {
 				}
 				importAges("first", 3, 20, 400)
 				messages, _ := b.exportA(0, dir)
-				require.Regexp(t, `exported day 1/40[12], `, messages)
+				require.Regexp(t, `exported up to day 1/40[12], `, messages)
 				require.Equal(t, want, samplesInBlocks(t, dir))
 				_, read := b.exportA(1, dir)
 				require.Empty(t, read)
@@ -144,7 +144,7 @@ func TestAnInterruptedCommandSaysSoAndContinues(t *testing.T) {
 		}{
 			{"importing 3/", []string{"bucket", "import", "-t", "a", old}},
 			{"evaluated day 3/", []string{"rules", "backfill", "-t", "a", "--start", "now-7d"}},
-			{"exported day", []string{"tenant", "export", "a", dir}},
+			{"exported up to day", []string{"tenant", "export", "a", dir}},
 		} {
 			ctx, cancel := context.WithCancel(t.Context())
 			out := &progressHook{prefix: c.progress, call: cancel}

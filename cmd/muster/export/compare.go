@@ -8,11 +8,18 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/remote"
 )
 
-// ErrDiffers indicates that the tenant of Options.CompareWith does not have all samples of the directory.
-var ErrDiffers = errors.New("the comparison has failed")
+// The errors of a comparison with the tenant of Options.CompareWith.
+var (
+	ErrNotExported = errors.New("the tenants cannot be compared, because samples are hidden or were skipped")
+	ErrLacking     = errors.New("the compared tenant lacks samples")
+	ErrOtherValues = errors.New("the compared tenant has all timestamps, but other values")
+)
 
 // compare returns an error unless another tenant returns every sample of the directory. It may have further samples.
 func (x *exporter) compare(ctx context.Context) error {
+	if x.mayHide || len(x.progress.result().Skipped) > 0 {
+		return ErrNotExported
+	}
 	x.CompareWith.TenantLabel = remote.LabelOmitted
 	x.readers = x.newReaders(x.CompareWith)
 	var d difference
@@ -21,16 +28,19 @@ func (x *exporter) compare(ctx context.Context) error {
 			continue
 		}
 		if err := x.read(ctx, nil, p.StartMs, *p.LastMs); err != nil {
-			return fmt.Errorf("read the other tenant: %w", err)
+			return fmt.Errorf("read the compared tenant: %w", err)
 		}
 		if err := d.add(ctx, x.block(ctx, p.Block), x.spooled); err != nil {
 			return err
 		}
 		x.notePart("compared", p)
 	}
-	if d.isEmpty() {
-		return nil
+	const text = "%w: %d of the %d in %s, such as %s"
+	switch total := x.progress.result().Samples; {
+	case d.missing > 0:
+		return fmt.Errorf(text, ErrLacking, d.missing, total, x.Dir, d.example)
+	case d.changed > 0:
+		return fmt.Errorf(text, ErrOtherValues, d.changed, total, x.Dir, d.example)
 	}
-	return fmt.Errorf("%w: of the %d samples in %s, the other tenant lacks %d and has another value for %d, such as %s",
-		ErrDiffers, x.progress.result().Samples, x.Dir, d.missing, d.changed, d.example)
+	return nil
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"github.com/muster-metrics/muster/cmd/muster/display"
 	"github.com/muster-metrics/muster/cmd/muster/remote"
 )
 
@@ -65,6 +66,8 @@ type exporter struct {
 	skipped  []Skipped // in the current part
 	written  int
 	warnedOf map[string]bool // causes of hidden samples
+	// mayHide is true unless the last search has shown that no pending deletion hides samples.
+	mayHide bool
 }
 
 // Run exports the samples, or updates the export in the directory.
@@ -80,7 +83,7 @@ func Run(ctx context.Context, o Options) (Result, error) {
 	}
 	defer x.spool.Close()
 	if blocks := p.result().Blocks; blocks > 0 {
-		o.Notef("checking %d blocks of an earlier run\n", blocks)
+		o.Notef("checking %s of an earlier run\n", display.Plural(blocks, "block"))
 	}
 	if err := x.checkBlocks(ctx); err != nil {
 		return Result{}, err
@@ -141,6 +144,10 @@ func (x *exporter) skip(e *remote.IncompleteError) { x.skipped = append(x.skippe
 
 // exportAll updates the parts of earlier runs, and exports the times between them.
 func (x *exporter) exportAll(ctx context.Context) error {
+	x.progress.Unfinished = true
+	if err := x.progress.save(); err != nil {
+		return err
+	}
 	next := x.progress.StartMs
 	for _, p := range slices.Clone(x.progress.Parts) {
 		if err := x.walk(ctx, len(widths)-1, next, min(p.StartMs-1, x.EndMs)); err != nil {
@@ -151,7 +158,11 @@ func (x *exporter) exportAll(ctx context.Context) error {
 		}
 		next = p.EndMs + 1
 	}
-	return x.walk(ctx, len(widths)-1, next, x.EndMs)
+	if err := x.walk(ctx, len(widths)-1, next, x.EndMs); err != nil {
+		return err
+	}
+	x.progress.Unfinished = false
+	return x.progress.save()
 }
 
 // walk exports an inclusive time range that has no part, in the windows of a level.
@@ -286,7 +297,7 @@ func (x *exporter) finishPart(ctx context.Context, p *part) error {
 		x.written++
 		x.notePart("exported", *p)
 	case !p.Block.IsZero():
-		x.notePart("no change in", *p)
+		x.notePart("no change", *p)
 	}
 	return nil
 }

@@ -15,7 +15,9 @@ func (x *exporter) warnOfHiddenSamples(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	if err != nil && !errors.Is(err, remote.ErrOlderNode) {
+	failed := err != nil && !errors.Is(err, remote.ErrOlderNode)
+	x.mayHide = failed || len(pending) > 0
+	if failed {
 		x.Warn(fmt.Sprintf("a pending deletion may hide selected samples, which `muster series deletions` shows: the search has failed: %v", err))
 	}
 	for _, d := range pending {

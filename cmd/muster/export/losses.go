@@ -198,7 +198,8 @@ func (x *exporter) reportLosses(ctx context.Context) []Loss {
 	}
 	others, _ := blockdir.List(x.Dir, ulid.ParseStrict, func(id ulid.ULID) bool { return !own[id] }) // unreadable blocks excuse no loss
 	if len(others) > 0 {
-		x.Warn(fmt.Sprintf("%s has %s that no export has written, such as %s, which may repeat samples: Prometheus writes blocks when it opens a directory",
+		x.Warn(fmt.Sprintf("%s has %s that no export has written, such as %s: Prometheus compacts the blocks of a directory that it opens. "+
+			"Such a block may repeat samples, be their only copy, or exceed --max-block-duration; for an export without it, use a new directory",
 			x.Dir, display.Plural(len(others), "block"), others[0].ULID))
 	}
 	for _, b := range others {

@@ -97,6 +97,8 @@ type progress struct {
 	MaxBlockMs int64 `json:"max_block_ms,omitzero"`
 	// TenantLabel states whether the series have the tenant label added. Release 0.8.0 omits it.
 	TenantLabel remote.LabelMode `json:"tenant_label,omitzero"`
+	// Unfinished is true from the start of a run until it has read all times.
+	Unfinished bool `json:"unfinished,omitzero"`
 	// Parts is sorted by time.
 	Parts []part `json:"parts"`
 	// Unlisted is a block that no part lists yet, or any longer.
@@ -165,7 +167,7 @@ func (p *progress) limitBlocks(maxMs int64) error {
 			continue
 		}
 		if one.lastSampleMs() > end {
-			return fmt.Errorf("%w: the block from %s in %s reaches beyond %s", ErrLongerBlocks, remote.TimeText(one.StartMs), p.dir.Name(), remote.TimeText(end+1))
+			return fmt.Errorf("%w: %s has one block for the time from %s to %s", ErrLongerBlocks, p.dir.Name(), remote.TimeText(one.StartMs), remote.TimeText(one.lastSampleMs()+1))
 		}
 		one.EndMs = end
 		one.OpenMs = min(one.OpenMs, end+1)

@@ -392,14 +392,26 @@ func TestAComparisonFindsMissingAndOtherSamples(t *testing.T) {
 	other.write("m", 10, 1, 1)
 	other.write("further", 10, 0, 1)
 	_, err := b.try(t.Context(), compare)
-	require.ErrorContains(t, err, "lacks 6 and has another value for 0")
+	require.ErrorContains(t, err, "lacks samples: 6 of the 60 in")
 	other.write("m", 1, 0, 1)
 	b.requireComplete(compare)
 
 	b.write("n", 5, 4, 1)
 	other.write("n", 5, 4, 2)
 	_, err = b.try(t.Context(), compare)
-	require.ErrorContains(t, err, `lacks 0 and has another value for 6, such as {__name__="n"}`)
+	require.ErrorContains(t, err, "other values: 6 of the 66 in "+b.dir+`, such as {__name__="n"}`)
+}
+
+func TestAComparisonFailsWhileSamplesAreHidden(t *testing.T) {
+	b, other := newBackup(t), newBackup(t)
+	compare := func(o *Options) { o.CompareWith = other.Client() }
+	b.write("m", 10, 9, 1)
+	undo := b.Delete("__name__", "m", 0, b.now)
+	_, err := b.try(t.Context(), compare)
+	require.ErrorIs(t, err, ErrNotExported)
+	undo()
+	other.write("m", 10, 9, 1)
+	b.requireComplete(compare)
 }
 
 func TestADirectoryKeepsOnlyAnAddedTenantLabel(t *testing.T) {

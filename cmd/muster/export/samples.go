@@ -107,7 +107,7 @@ func valueAt(it chunkenc.Iterator, kind chunkenc.ValueType) (uint64, *histogram.
 // difference counts the wanted samples that a copy lacks, or has with another value.
 type difference struct {
 	missing, changed uint64
-	example          string // the first of these samples
+	example          string // the first missing sample, or else the first changed sample
 }
 
 func (d *difference) isEmpty() bool { return d.missing+d.changed == 0 }
@@ -129,15 +129,16 @@ func (d *difference) addSeries(ls labels.Labels, want, have []chunks.Meta) error
 	}
 	wanted, found := samplesOf(want), newCursor(have)
 	for kind := wanted.Next(); kind != chunkenc.ValNone; kind = wanted.Next() {
+		isFirst := false
 		switch {
 		case !found.find(wanted.AtT()):
+			isFirst = d.missing == 0
 			d.missing++
 		case !found.hasValueOf(wanted, kind):
+			isFirst = d.isEmpty()
 			d.changed++
-		default:
-			continue
 		}
-		if d.example == "" {
+		if isFirst {
 			d.example = fmt.Sprintf("%s at %s", ls, remote.TimeText(wanted.AtT()))
 		}
 	}

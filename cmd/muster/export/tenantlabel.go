@@ -32,7 +32,7 @@ func (x *exporter) chooseLabelMode(ctx context.Context, name string) error {
 	x.Client.TenantLabel = p.TenantLabel
 	if p.TenantLabel == remote.LabelAdded || (p.TenantLabel == remote.LabelByToken && x.Client.SharedToken) {
 		x.Warn(fmt.Sprintf("the series in %s get the tenant label, which releases up to 0.8.0 add for a token that covers several tenants: "+
-			"for the tenant's own labels, export to a new directory through a node of a later release", x.Dir))
+			"for the tenant's own labels, export to a new directory, with nodes of release 0.9.0 or later", x.Dir))
 	}
 	return p.save()
 }

@@ -78,6 +78,6 @@ func (d *days) number(at int64) int64 { return (at-d.firstMs)/state.Day + 1 }
 
 // notePart reports the progress up to a part that has a block.
 func (x *exporter) notePart(action string, p part) {
-	x.Notef("%s day %d/%d, %s to %s: %d samples\n", action, x.days.number(*p.LastMs), x.days.number(max(x.days.lastMs, *p.LastMs)),
+	x.Notef("%s up to day %d/%d, %s to %s: %d samples\n", action, x.days.number(*p.LastMs), x.days.number(max(x.days.lastMs, *p.LastMs)),
 		remote.TimeText(p.StartMs), remote.TimeText(*p.LastMs+1), p.Samples)
 }
