@@ -74,6 +74,8 @@ linters:
     rules:
       - path: _test\.go
         linters: [gosec, noctx, unparam, errcheck, bodyclose]
+      - path: ^scripts/testreport/ # its arguments are the command to run and the directory to write
+        text: G70[23]
 formatters:
   enable: [gofumpt, goimports]
   settings:

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
 	"github.com/stretchr/testify/require"
@@ -167,7 +168,7 @@ func TestTotalsAreOutdatedByEarlierResultsOfTheirParent(t *testing.T) {
 	n.options.StartMs = t0
 	got := n.backfill()
 	require.Zero(t, got[0].Different)
-	require.Equal(t, Finding{30, n.timeAt(90), n.timeAt(119), labels.FromStrings(labels.MetricName, "r:total")}, got[1].Outdated)
+	require.Equal(t, Finding{30, n.timeAt(90), n.timeAt(119), labels.FromStrings(model.MetricNameLabel, "r:total")}, got[1].Outdated)
 }
 
 func TestResultsWithoutInputsAreNotOutdated(t *testing.T) {

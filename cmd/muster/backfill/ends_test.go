@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
 	"github.com/stretchr/testify/require"
@@ -28,7 +29,7 @@ func recent(t *testing.T, file string) *tenant {
 
 // checkpoint returns a sample for a group's evaluation with results at a timestamp.
 func checkpoint(metric, group string, resultMs int64) promql.Vector {
-	return promql.Vector{{Metric: labels.FromStrings(labels.MetricName, metric, "group", group, "namespace", "ns"), T: resultMs + 30_000, F: float64(resultMs) / 1000}}
+	return promql.Vector{{Metric: labels.FromStrings(model.MetricNameLabel, metric, "group", group, "namespace", "ns"), T: resultMs + 30_000, F: float64(resultMs) / 1000}}
 }
 
 // reports lets the owner of group g return some states, and repeat the last.

@@ -8,6 +8,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
@@ -56,7 +57,7 @@ func (in *inputs) forRule(r *Rule, t, untilMs int64) storage.Queryable {
 	visibleUntil := func(series labels.Labels) int64 {
 		last := int64(math.MaxInt64)
 		for _, p := range late {
-			if series.Get(labels.MetricName) == p.Name() && matches(p.results(), series) {
+			if series.Get(model.MetricNameLabel) == p.Name() && matches(p.results(), series) {
 				last = min(last, t-p.delay.Milliseconds())
 			}
 		}

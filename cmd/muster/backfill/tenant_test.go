@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/klauspost/compress/snappy"
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/prompb"
@@ -270,7 +271,7 @@ func (n *tenant) try(names ...string) (_ []Outcome, err error) {
 		require.NoError(n.t, err)
 		q, err := promtsdb.NewBlockQuerier(block, 0, math.MaxInt64)
 		require.NoError(n.t, err)
-		added := samplesIn(n.t, q.Select(n.t.Context(), true, nil, labels.MustNewMatcher(labels.MatchNotEqual, labels.MetricName, "")))
+		added := samplesIn(n.t, q.Select(n.t.Context(), true, nil, labels.MustNewMatcher(labels.MatchNotEqual, model.MetricNameLabel, "")))
 		require.NoError(n.t, q.Close())
 		require.NoError(n.t, block.Close())
 		const all = `{__name__=~"r:.+"}`
