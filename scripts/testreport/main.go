@@ -50,7 +50,7 @@ func run(args []string, w io.Writer) error {
 
 // goTest runs `go test`, and prints its report. It also returns the results if tests have failed.
 func goTest(args []string, w io.Writer) (results, error) {
-	cmd := exec.CommandContext(context.Background(), "go", append([]string{"test", "-json"}, args...)...) //nolint:gosec // the caller chooses the arguments
+	cmd := exec.CommandContext(context.Background(), "go", append([]string{"test", "-json"}, args...)...)
 	cmd.Stderr = os.Stderr
 	events, err := cmd.StdoutPipe()
 	if err != nil {
