@@ -6,6 +6,7 @@
 //
 //  1. After each listing, a result that lacks an uploaded sample, which nobody has deleted, is not complete.
 //  2. Once the faults have ended, and every vanished block has returned or has been uploaded again, no loss is reported.
+//     A new upload may lack deleted samples, unless the node's retention had removed them.
 //
 // A node must know of its own uploads, of the blocks in each bucket that it has listed, and of the blocks that
 // earlier catalogues in that bucket could have had. This leaves two kinds of another instance's uploads, of which a

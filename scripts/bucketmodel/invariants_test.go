@@ -100,6 +100,7 @@ func (w *world) endFaults() {
 		again := v.from.samples(func(b *block) bool { return !b.isRewritten() && b.written.After(v.at) })
 		present := v.from.samples(v.from.hasUnmarked)
 		isUploadedAgain := len(w.lacking(nil, v.samples)) > 0 && len(w.lacking(again, v.samples)) == 0 && len(w.lacking(present, v.samples)) == 0
+		isUploadedAgain = isUploadedAgain && !w.lacksExpired(v, again)
 		w.observe(uploadedAgain, isUploadedAgain && !v.imported)
 		if !isUploadedAgain || v.imported {
 			w.putBack(v)
@@ -112,6 +113,16 @@ func (w *world) endFaults() {
 		}
 	}
 	w.list()
+}
+
+// lacksExpired reports whether the new uploads lack a sample of a block that had left the node by its retention when the
+// block vanished. Even if a deletion selects that sample, no node can know that.
+func (w *world) lacksExpired(v vanished, again sampleSet) bool {
+	if v.at.Sub(v.written) < catalogue.MaxAge { // the node keeps a new upload regardless of the retention
+		return false
+	}
+	expiredMs := v.at.Add(-w.retention).UnixMilli()
+	return slices.ContainsFunc(v.samples, func(s sample) bool { return !again[s] && s.atMs < expiredMs })
 }
 
 // lossAlarm matches the texts in the status about blocks that are lost, damaged or wrongly marked.

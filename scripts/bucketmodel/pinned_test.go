@@ -27,6 +27,7 @@ var pinned = []struct {
 	{"a lost upload without a record", 1063, "backlog,move,copy,import,upload,delete,switch,vanish,errors,switch"},
 	{"merged local blocks in the wrong bucket", 1447, "backlog,errors,switch,days,vanish,minutes,days,switch"},
 	{"a typo, and steps around a loss", 2, "backlog,backlog,days,typo,keep,vanish,keep,days,keep"},
+	{"a second upload without the samples that have left the node", 719, "backlog,keep,days,return,vanish,days,vanish,restore,days,restore"},
 }
 
 func TestPinnedHistories(t *testing.T) {
