@@ -81,7 +81,7 @@ func TestSabotageIsCaught(t *testing.T) {
 		},
 		"an export trusts its blocks": {
 			"cmd/muster/export/losses.go", "case isLoss(err):", "case isLoss(err) && p.Stamp != \"\":\n\t\t\tcase isLoss(err):",
-			strings.Repeat("stop,", 11) + "stop", "FAILED: a repeated export from n. differs from the ledger: it reports",
+			strings.Repeat("stop,", 29) + "stop", "FAILED: a repeated export from n. differs from the ledger: it reports",
 		},
 		"the shipper sees no blocks": {
 			"ship/shipper.go", "sources := s.cfg.Sources()", "sources := s.cfg.Sources()[:0]",
