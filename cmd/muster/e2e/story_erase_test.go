@@ -75,7 +75,10 @@ func TestQueriesStayCompleteWhileTheBucketIsErased(t *testing.T) {
 		}
 		require.NoError(t, g.Sync(bucket))
 		complete("2000")
-		require.Contains(t, b.cli(0, "bucket", "import", "-t", "a", "--no-wait", dir), "0 new, 1 already imported, 1 skipped")
+		out, msg, code := b.try(0, "bucket", "import", "-t", "a", "--no-wait", dir)
+		require.Contains(t, out, "0 new, 1 already imported, 1 skipped")
+		require.Contains(t, msg, fmt.Sprint("hidden or erased by deletion ", record().GetId()))
+		require.Equal(t, exitConflict, code)
 
 		foreign := blockToImport(t, bucket, 1, time.Hour, ship.Thanos{Labels: map[string]string{"tenant_id": "a"}})
 		erase()
