@@ -140,7 +140,7 @@ func (im *Importer) FirstImports(ctx context.Context, tenant string) (map[string
 	return first, err
 }
 
-// undamaged returns a copy of a tenant's blocks without those that the catalogue reports as damaged.
+// undamaged returns a copy of a tenant's blocks without the blocks that the catalogue reports as damaged.
 func undamaged(c *catalogue.Catalogue, tenant string) []catalogue.Block {
 	damaged := map[ulid.ULID]bool{}
 	for _, l := range c.LossesOf(tenant) {

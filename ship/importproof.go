@@ -80,7 +80,7 @@ func (a *tenantAudit) repeatsOf(ctx context.Context, l *catalogue.Loss, candidat
 		isFiltered = isFiltered || len(known.lost[again]) > 0
 		mayBeLarger = mayBeLarger || len(known.lost[id]) > 0 || holders[again].Compacted
 	}
-	// A key names the original block and its tombstones, but those of releases up to 0.8.0 only the block.
+	// A key names the original block and its tombstones. Releases up to 0.8.0 left the tombstones out of the key.
 	sum := sumOf(blocks)
 	isEqual := sum.samples == l.Samples && !sum.differsFrom(l)
 	if isFiltered || isEqual || (mayBeLarger && sum.samples > l.Samples) {

@@ -26,7 +26,7 @@ type comparison struct {
 	changed  sampleMap
 	// extra has the stored results that the expression does not yield.
 	extra sampleMap
-	// missing has the expression's results that are not stored, apart from those that a stale marker has ended.
+	// missing has the expression's results that are not stored, apart from the series that a stale marker has ended.
 	missing, ended sampleMap
 }
 

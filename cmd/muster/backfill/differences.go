@@ -80,7 +80,7 @@ func (c *tally) isFrequentAmong(values int64) bool {
 	return c.brief.Count*frequentShare > values && c.times >= minFrequentTimes
 }
 
-// add takes the number of values that were compared at an evaluation time, and those that differ.
+// add takes the number of values that were compared at an evaluation time, and the values that differ.
 func (d *differences) add(t int64, compared int, different sampleMap) {
 	if compared == 0 {
 		return
@@ -127,7 +127,7 @@ func (d *differences) endPeriod() {
 	d.period = tally{}
 }
 
-// finish returns all differences, and those that late samples do not explain.
+// finish returns all differences, and the differences that late samples do not explain.
 func (d *differences) finish() (all, outdated Finding) {
 	d.endRuns(nil)
 	d.endPeriod()

@@ -27,7 +27,7 @@ type Outcome struct {
 	// EndMs is the last time that the backfill has covered. EndReason is set if that is earlier than requested.
 	EndMs     int64  `json:"end_ms"`
 	EndReason string `json:"end_reason,omitempty"`
-	// Different counts the stored values that differ from the expression, and Outdated those that late samples do not explain.
+	// Different counts the stored values that differ from the expression, and Outdated the values that late samples do not explain.
 	Different Finding `json:"different_values,omitzero"`
 	Outdated  Finding `json:"outdated_values,omitzero"`
 	// Conflicts counts the present times that lack series, but have others that the expression does not yield.

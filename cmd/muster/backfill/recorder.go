@@ -26,7 +26,7 @@ type recorder struct {
 	run          *run
 	intervalMs   int64
 	earlyReaders []earlyReader
-	// own evaluates the rule at the group's timestamps, and shifted at those of other stored results.
+	// own evaluates the rule at the group's timestamps, and shifted at the timestamps of other stored results.
 	own, shifted *evaluator
 	ofSiblings   []*evaluator
 	// window is the number of evaluation times whose results are in memory together.

@@ -47,7 +47,7 @@ func (s storedTime) has(hash uint64) bool {
 	return isResult || isMarker
 }
 
-// readStored returns the results of the evaluation times in an inclusive range, including those of this run. The caller must
+// readStored returns the results of the evaluation times in an inclusive range, including this run's results. The caller must
 // close the querier.
 func (r *recorder) readStored(ctx context.Context, firstMs, lastMs int64) (*storedResults, error) {
 	in := r.run.inputs

@@ -260,7 +260,7 @@ func (x *exporter) stampOf(ctx context.Context, p *part) (_ remote.Stamp, incomp
 	return stamp, false, err
 }
 
-// read replaces the spool's samples with those of a range. The stamp may be nil; see remote.Reader.Stamp.
+// read empties the spool, and adds the samples of a range. The stamp may be nil; see remote.Reader.Stamp.
 func (x *exporter) read(ctx context.Context, stamp *remote.Stamp, mint, maxt int64) error {
 	x.spool.Reset(0)
 	for _, r := range x.readers {

@@ -14,7 +14,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 )
 
-// timeOutOnYears makes the lookups of more than a year exceed the query_timeout, as those of a large tenant do.
+// timeOutOnYears makes the lookups of more than a year exceed the query_timeout, as a large tenant's lookups do.
 func timeOutOnYears(w http.ResponseWriter, r *http.Request, next http.Handler) {
 	number := func(text string) float64 {
 		n, _ := strconv.ParseFloat(text, 64)

@@ -10,7 +10,7 @@ import (
 const hour = state.Day / 24
 
 // widths are the lengths of aligned time ranges in milliseconds. Parts lie within one of the first blockLevels, which are
-// those of compacted blocks. The others only narrow down the times that have samples.
+// the lengths of compacted blocks. The other levels only narrow down the times that have samples.
 var widths = []int64{2 * hour, 8 * hour, 2 * state.Day, 14 * state.Day, 8 * 14 * state.Day, 64 * 14 * state.Day, 512 * 14 * state.Day}
 
 const (
