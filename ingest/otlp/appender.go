@@ -17,8 +17,9 @@ type appender struct {
 	batch  *wire.Batch
 	points *Points
 	scopes *scopeCheck // nil if there is nothing to check
-	family string      // metric family of the previous sample
-	tenant string      // value of the split label in the previous sample
+	zeros  zeroThresholds
+	family string // metric family of the previous sample
+	tenant string // value of the split label in the previous sample
 	err    error
 }
 
@@ -32,6 +33,9 @@ func (a *appender) Append(_ storage.SeriesRef, ls labels.Labels, start, t int64,
 	}
 	native := h != nil || fh != nil
 	point := a.points.point(ls, native, &o)
+	if h != nil {
+		a.zeros.restore(h)
+	}
 	refused := a.batch.Refused.Total()
 	if native {
 		a.err = a.layout.Histogram(ls, start, t, h, fh)
