@@ -26,6 +26,7 @@ func Available(root fs.FS) int64 {
 		switch controllers {
 		case "":
 			least = minLimit(least, groupMemory(root, "sys/fs/cgroup", group, "memory.max"))
+			least = minLimit(least, groupMemory(root, "sys/fs/cgroup", group, "memory.high")) // above it, the kernel throttles the process
 		case "memory":
 			least = minLimit(least, groupMemory(root, "sys/fs/cgroup/memory", group, "memory.limit_in_bytes"))
 		}

@@ -25,6 +25,16 @@ func TestMemoryIsWhatTheSystemGives(t *testing.T) {
 			"sys/fs/cgroup/system.slice/muster.service/memory.max": "4294967296\n",
 			"sys/fs/cgroup/system.slice/memory.max":                "2147483648\n",
 		}, 2 << 30},
+		{"a throttling bound", map[string]string{
+			"proc/meminfo": meminfo, "proc/self/cgroup": "0::/system.slice/muster.service\n",
+			"sys/fs/cgroup/system.slice/muster.service/memory.max":  "max\n",
+			"sys/fs/cgroup/system.slice/muster.service/memory.high": "max\n",
+			"sys/fs/cgroup/system.slice/memory.high":                "536870912\n",
+		}, 512 << 20},
+		{"a throttling bound above the hard one", map[string]string{
+			"proc/meminfo": meminfo, "proc/self/cgroup": "0::/\n",
+			"sys/fs/cgroup/memory.max": "1073741824\n", "sys/fs/cgroup/memory.high": "2147483648\n",
+		}, 1 << 30},
 		{"a container", map[string]string{
 			"proc/meminfo": meminfo, "proc/self/cgroup": "0::/\n", "sys/fs/cgroup/memory.max": "1073741824\n",
 		}, 1 << 30},
