@@ -42,7 +42,6 @@ type headRun struct {
 
 	first, live time.Time // of the history and of the live samples
 	compaction  time.Time
-	refusals    error
 }
 
 func measureHead(ctx context.Context, o options) error {
@@ -98,7 +97,7 @@ func (r *headRun) run(ctx context.Context) (err error) {
 	defer r.stop()
 	defer func() {
 		fmt.Printf("\none node, %d series\n\n", r.load.Series)
-		err = errors.Join(err, r.refusals, r.report.Print(os.Stdout))
+		err = errors.Join(err, r.report.Print(os.Stdout))
 	}()
 	if err := r.fill(ctx); err != nil {
 		return err
@@ -109,16 +108,16 @@ func (r *headRun) run(ctx context.Context) (err error) {
 	if err := r.runLive(ctx); err != nil {
 		return err
 	}
-	r.addRetries("compaction: retries", (*steadySystem).isUnderTest)
+	refusals := r.addRetries("current samples: retries")
 	progress("sending late samples")
 	late := steady.Scrapes{From: r.live.Add(-lateRange - time.Minute + steady.Interval/2), Every: steady.Interval, Count: int(lateRange / steady.Interval), Batch: 4}
 	r.nextPhase()
 	if err := r.send(ctx, r.load, late); err != nil {
-		return err
+		return errors.Join(refusals, err)
 	}
 	r.addPeaks("late samples", r.nextPhase(), steady.Limit{}, steady.Limit{})
-	r.addRetries("late samples: retries", func(*steadySystem) bool { return false }) // a node may refuse them while it compacts others
-	return r.countSamples(ctx)
+	_ = r.addRetries("late samples: retries") // a node may refuse late samples while it compacts others
+	return errors.Join(refusals, r.countSamples(ctx))
 }
 
 // fill gives all nodes their history, and stops them.
@@ -221,8 +220,6 @@ func (r *headRun) measureLive(ctx context.Context) error {
 		return err
 	}
 	r.addMeans("beside queries", queries, r.limit(steady.Limit{Max: 450}), r.limit(steady.Limit{Ratio: 1.25}))
-	// On a busy machine, the garbage of queries can take the tight budget to its limit.
-	r.addRetries("until then: retries", func(s *steadySystem) bool { return s == r.systems[0] })
 	progress("compacting")
 	for _, n := range r.nodes {
 		if err := fleet.AwaitWithin(ctx, 20*time.Minute, 5*time.Second, n.checkCompacted); err != nil {
@@ -252,17 +249,18 @@ func (n *singleNode) query(ctx context.Context, from time.Time, done <-chan stru
 	}
 }
 
-// addRetries reports the retries since the last call. They fail the run if mustAccept returns true for their system.
-func (r *headRun) addRetries(name string, mustAccept func(*steadySystem) bool) {
+// addRetries reports the retries since the last call. It returns an error if the binary under test has caused any.
+func (r *headRun) addRetries(name string) (failed error) {
 	var values []float64
 	for _, s := range r.systems {
 		retries := s.receiver.Retries.Swap(0)
 		values = append(values, float64(retries))
-		if retries > 0 && mustAccept(s) {
-			r.refusals = errors.Join(r.refusals, fmt.Errorf("%s: %s has refused %d requests", name, s.receiver.Name, retries))
+		if retries > 0 && s.isUnderTest() {
+			failed = errors.Join(failed, fmt.Errorf("%s has refused %d requests", s.receiver.Name, retries))
 		}
 	}
 	r.report.Add(name, steady.Limit{}, values)
+	return failed
 }
 
 // countSamples returns an error unless the binary under test returns all acknowledged samples.

@@ -12,8 +12,8 @@
 //
 // In the part head, single nodes get 160 minutes of 200,000 series, as fast as they accept them. They restart, and then
 // get a sample every 15 s: alone, beside queries, and through a head compaction. Eight minutes of late samples follow.
-// All systems run at the same time. muster also runs with a budget that just fits, and must refuse no sample during the
-// compaction. Finally, each muster must return as many samples as it has acknowledged.
+// All systems run at the same time. muster also runs with a budget that just fits, and must refuse no current sample
+// there. Finally, each muster must return as many samples as it has acknowledged.
 //
 // A block duration of about two hours is chosen so that the compaction is due at the right moment. Prometheus starts
 // from a copy of muster's WAL and head chunks. VictoriaMetrics keeps no history in memory, so a sample every five
