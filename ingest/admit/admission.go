@@ -34,8 +34,8 @@ type Config struct {
 	// MemoryInUse returns the bytes of memory that this process uses, after a garbage collection if
 	// its argument is true. The default uses the Go runtime's metrics.
 	MemoryInUse func(collect bool) int64
-	// TransientMemory estimates the part of MemoryInUse that background work, such as a compaction, frees when it
-	// ends. It may be nil.
+	// TransientMemory estimates the part of MemoryInUse that belongs to reads, or to background work such as a
+	// compaction. It may be nil.
 	TransientMemory func() int64
 	// Heads is compacted while memory use is high. It may be nil.
 	Heads Compactor

@@ -93,17 +93,17 @@ func holding256(t *testing.T) int64 {
 	t.Helper()
 	kept := make([]byte, 256<<20)
 	defer runtime.KeepAlive(kept)
-	return runtimeMemory(true)
+	return new(heapMeter).inUse(true)
 }
 
 func TestRuntimeMemoryExcludesGarbage(t *testing.T) {
-	runtimeMemory(true)
-	before := runtimeMemory(true) // the second collection empties the sync.Pools
+	new(heapMeter).inUse(true)
+	before := new(heapMeter).inUse(true) // the second collection empties the sync.Pools
 	with := holding256(t)
 	if with-before < 192<<20 || with-before > 320<<20 {
 		t.Errorf("256 MiB more are %d MiB", (with-before)>>20)
 	}
-	if without := runtimeMemory(true); without-before > 64<<20 {
+	if without := new(heapMeter).inUse(true); without-before > 64<<20 {
 		t.Errorf("%d MiB are held of what is garbage", (without-before)>>20)
 	}
 }

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"runtime"
-	runtimemetrics "runtime/metrics"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -29,8 +27,9 @@ import (
 // rest of the budget is headroom for garbage. The collector runs more often as that headroom
 // shrinks, which is the reason for the margins.
 //
-// Within the budget, the memory of background work causes no refusal. Refusing writes would not end that work
-// sooner, and a node whose series fit would refuse writes at every compaction.
+// Within the budget, the memory of reads and of background work causes no refusal. Refusing writes would not end that
+// work sooner, and a node whose series fit would refuse writes at every compaction. Nor does garbage cause one: the
+// guard confirms a high reading with a collection of its own; see heapMeter.
 //
 // While it refuses requests, the guard triggers garbage collections, because an idle process would
 // not run any. Each restriction is lifted a sixteenth of the budget below its threshold. Writes are also
@@ -54,6 +53,7 @@ type memoryGuard struct {
 	wantsCollection  bool      // whether the Throttler waits for a garbage collection
 	collected        time.Time // when the garbage collector was last triggered
 	collectionTook   time.Duration
+	confirmed        int64         // lowest memory use since then
 	closed, rejected atomic.Uint64 // how often memory pressure started, and how many requests were refused because of it
 }
 
@@ -105,7 +105,7 @@ func newMemoryGuard(cfg Config, log *slog.Logger) *memoryGuard {
 		m.transient = func() int64 { return 0 }
 	}
 	if m.inUse == nil {
-		m.inUse = runtimeMemory
+		m.inUse = new(heapMeter).inUse
 	}
 	return m
 }
@@ -201,15 +201,16 @@ func (m *memoryGuard) compact(ctx context.Context) (freed int64) {
 func (m *memoryGuard) Check(now time.Time) {
 	was := m.state.Load()
 	used := m.inUse(false)
-	keepsRefusing := was != memoryFree && m.stateFor(now, used, was) == was
-	if pause := now.Sub(m.collected); pause >= collectEvery && (keepsRefusing || m.wantsCollection && pause >= collectionShare*m.collectionTook) {
-		used = m.inUse(true)
-		m.collected, m.collectionTook = now, time.Since(now)
-	}
-	m.used.Store(used)
 	if m.clearCaches != nil && used >= m.budget/16*11 {
 		m.clearCaches()
 	}
+	if m.needsCollection(now, used, was) {
+		used = m.inUse(true)
+		m.collected, m.collectionTook = now, time.Since(now)
+		m.confirmed = used
+	}
+	m.confirmed = min(m.confirmed, used)
+	m.used.Store(used)
 	if m.tenants != nil {
 		m.writeLimit, m.wantsCollection = m.tenants.Update(used)
 	}
@@ -229,6 +230,22 @@ func (m *memoryGuard) Check(now time.Time) {
 		m.refusingSince.Store(nil)
 	}
 	m.logChange(was, is, used)
+}
+
+// needsCollection reports whether the guard must collect the garbage before it acts on a reading.
+func (m *memoryGuard) needsCollection(now time.Time, used int64, was int32) bool {
+	is := m.stateFor(now, used, was)
+	if was != memoryFree && is == was {
+		return now.Sub(m.collected) >= collectEvery
+	}
+	// Three quarters are the lowest threshold at which any write is refused. Above the budget, there is no time to lose.
+	if used < m.budget && m.lasting(used) >= m.budget/8*6 {
+		stackNoise := m.budget / 256
+		if is > was || used > m.confirmed+stackNoise {
+			return true
+		}
+	}
+	return m.wantsCollection && now.Sub(m.collected) >= max(collectEvery, collectionShare*m.collectionTook)
 }
 
 // lasting returns the part of the memory use that counts for refusals.
@@ -286,26 +303,4 @@ func (m *memoryGuard) register(reg prometheus.Registerer) {
 			Name: "muster_ingest_memory_refused_total", Help: "Writes and shares refused because this node was low on memory.",
 		}, func() float64 { return float64(m.rejected.Load()) }),
 	)
-}
-
-// runtimeMemory returns the memory that the Go runtime cannot release: live objects, stacks and its
-// own data structures. If collect is set, it runs a garbage collection first.
-func runtimeMemory(collect bool) int64 {
-	if collect {
-		runtime.GC()
-	}
-	s := []runtimemetrics.Sample{
-		{Name: "/gc/heap/live:bytes"},
-		{Name: "/memory/classes/total:bytes"},
-		{Name: "/memory/classes/heap/objects:bytes"},
-		{Name: "/memory/classes/heap/unused:bytes"},
-		{Name: "/memory/classes/heap/free:bytes"},
-		{Name: "/memory/classes/heap/released:bytes"},
-	}
-	runtimemetrics.Read(s)
-	held := int64(s[0].Value.Uint64() + s[1].Value.Uint64())
-	for _, heap := range s[2:] {
-		held -= int64(heap.Value.Uint64())
-	}
-	return held
 }

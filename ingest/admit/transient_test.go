@@ -172,3 +172,67 @@ func TestARefusalThatACompactionHasCausedEndsWithIt(t *testing.T) {
 		require.NoError(t, m.RefusesWrites())
 	})
 }
+
+// markedHeap is like Go's live heap beside queries: a collection also counts the garbage that they allocate while it runs.
+type markedHeap struct {
+	series, reads, garbage int64
+	reading                int64
+	forced                 int
+}
+
+func (h *markedHeap) collect() { h.reading = h.series + h.reads + h.garbage }
+
+func (h *markedHeap) inUse(collect bool) int64 {
+	if collect {
+		h.forced++
+		h.reading = h.series + h.reads
+	}
+	return h.reading
+}
+
+func (h *markedHeap) guard() *memoryGuard {
+	cfg := Config{MemoryBudget: 1600, MemoryInUse: h.inUse, TransientMemory: func() int64 { return h.reads }}
+	return newMemoryGuard(cfg, slog.New(slog.DiscardHandler))
+}
+
+func TestQueriesAndTheirGarbageCauseNoRefusal(t *testing.T) {
+	h := &markedHeap{series: 1199}
+	m := h.guard()
+	now := time.Now()
+	for i := range int64(300) {
+		h.reads, h.garbage = i%100, i
+		h.collect()
+		before := h.forced
+		for range 5 {
+			now = now.Add(memoryTick)
+			m.Check(now)
+		}
+		require.LessOrEqual(t, h.forced-before, 1, "one of Go's collections causes at most one more")
+	}
+	require.Zero(t, m.closed.Load())
+}
+
+func TestQueriesHideNoGrowth(t *testing.T) {
+	h := &markedHeap{reads: 100, garbage: 200}
+	m := h.guard()
+	for h.series = 1000; h.series < 1200; h.series++ {
+		h.collect()
+		m.Check(time.Now())
+		require.NoError(t, m.RefusesWrites())
+	}
+	h.collect()
+	m.Check(time.Now())
+	require.Error(t, m.RefusesWrites())
+}
+
+func TestNoCollectionIsForcedBelowTheLimitOrAboveTheBudget(t *testing.T) {
+	h := &markedHeap{series: 1000, reads: 100, garbage: 199}
+	m := h.guard()
+	h.collect()
+	m.Check(time.Now())
+	h.series = 1301
+	h.collect()
+	m.Check(time.Now())
+	require.Error(t, m.RefusesShares())
+	require.Zero(t, h.forced)
+}

@@ -58,6 +58,7 @@ type Cache struct {
 	released chan struct{}
 	// written and unwritten divide used.Disk into fetched pages and pages that are being fetched.
 	written, unwritten           atomic.Int64
+	heap                         atomic.Int64 // equals used.Heap
 	sent, receivedBytes, evicted prometheus.Counter
 
 	mu    sync.Mutex
@@ -111,6 +112,9 @@ func (c *Cache) Bytes() int64 {
 	}
 	return c.written.Load()
 }
+
+// HeapBytes returns the estimated memory of the open indexes. It never blocks.
+func (c *Cache) HeapBytes() int64 { return c.heap.Load() }
 
 // Limit returns the disk space that the cache may use.
 func (c *Cache) Limit() int64 { return c.cfg.Limits.Disk }
@@ -185,6 +189,7 @@ func (c *Cache) closeIfUnused(f *file) {
 	if f.users == 0 && c.files[f.fileKey] != f {
 		f.close()
 		c.used.add(f.used, -1)
+		c.heap.Store(c.used.Heap)
 		c.written.Add(-f.used.Disk)
 	}
 }

@@ -190,6 +190,7 @@ func TestConcurrentReadsFitACacheThatIsSmallerThanOneBlock(t *testing.T) {
 			}
 		}
 		require.NoError(t, reads.Wait(), "%+v", limits)
+		require.Equal(t, c.used.Heap, c.HeapBytes())
 	}
 }
 

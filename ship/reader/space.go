@@ -62,6 +62,7 @@ func (c *Cache) tryReserve(f *file, more Usage) (later bool, _ error) {
 	}
 	f.used.add(more, 1)
 	c.used.add(more, 1)
+	c.heap.Store(c.used.Heap)
 	c.unwritten.Add(more.Disk)
 	return false, nil
 }

@@ -56,3 +56,23 @@ func TestTheParametersOfOtherRequestsAreNotMistakenForSeries(t *testing.T) {
 		beside.Close()
 	})
 }
+
+func TestReadsCountUntilTheCollectionAfterTheirEnd(t *testing.T) {
+	var collections uint64
+	m := NewMemory(256*mib, func() (uint64, int64) { return collections, 100 * mib })
+	ended, running, parameters := m.Open("a"), m.Open("b"), m.OpenParameters("b")
+	require.NoError(t, ended.Charge(20*mib))
+	require.NoError(t, running.Charge(8*mib))
+	require.NoError(t, parameters.Charge(mib))
+	ended.Close()
+	require.Zero(t, m.Collected(), "no collection has found them")
+	collections++
+	require.EqualValues(t, 29*mib, m.Collected())
+	require.EqualValues(t, 29*mib, m.Collected())
+	running.Close()
+	parameters.Close()
+	collections++
+	require.EqualValues(t, 9*mib, m.Collected())
+	collections++
+	require.Zero(t, m.Collected())
+}

@@ -11,7 +11,7 @@
 // As the process uses more of the node's budget, requests are limited in this order:
 //
 //	above 5/8   queries wait
-//	above 3/4   writes get 503
+//	above 3/4   writes get 503, not counting the memory of reads (Memory.Collected)
 //	above 7/8   replicated writes are refused too
 //
 // A read charges for memory before using it, and a charge never blocks. If the read could not fit

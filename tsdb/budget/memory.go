@@ -59,6 +59,7 @@ type Memory struct {
 	parametersOf map[string]int64 // the parameters' bytes, by tenant
 	refused      uint64
 	base         baseline
+	peaks        peaks
 	queue        queue
 }
 
@@ -98,6 +99,17 @@ func (m *Memory) Used() (bytes int64, refused uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.charged + m.parameters, m.refused
+}
+
+// Collected returns the most bytes that reads may have held during the last garbage collection.
+func (m *Memory) Collected() int64 {
+	if m.unlimited() {
+		return 0
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	collections, _ := m.base.usage()
+	return m.peaks.asOf(collections, m.charged+m.parameters)
 }
 
 // reserve adds n bytes to an account's reservation. The caller holds the account's lock.
@@ -227,10 +239,11 @@ func (m *Memory) resize(a *Account, size int64) {
 	if a.kind == requestParameters {
 		m.parameters += grown
 		addTo(m.parametersOf, a.tenant, grown)
-		return
+	} else {
+		m.charged, m.large = m.charged+grown, m.large+large
+		addTo(m.tenants, a.tenant, large)
 	}
-	m.charged, m.large = m.charged+grown, m.large+large
-	addTo(m.tenants, a.tenant, large)
+	m.peaks.current = max(m.peaks.current, m.charged+m.parameters)
 }
 
 func addTo(totals map[string]int64, tenant string, n int64) {

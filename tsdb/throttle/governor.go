@@ -22,8 +22,9 @@ const (
 	// it frees any, and refusing the other tenants would not lower that. With the default budget, the machine has 80 parts.
 	compactingParts = 74
 
-	burstParts  = 1 // the largest allowance, and the smallest growth that counts
-	refillParts = 2 // per minute, so that a tenant gets from ceilingParts to tightParts in eight minutes
+	readParts   = 16 // the most memory of queries that is ignored
+	burstParts  = 1  // the largest allowance, and the smallest growth that counts
+	refillParts = 2  // per minute, so that a tenant gets from ceilingParts to tightParts in eight minutes
 )
 
 const (
@@ -47,7 +48,7 @@ type Config struct {
 	Budget int64
 	// File keeps the usual sizes across restarts.
 	File string
-	// Reads returns the memory that queries use.
+	// Reads returns the part of the memory use that belongs to queries.
 	Reads func() int64
 	// Arriving reports whether series that a tenant already has may be arriving on this node, because
 	// slots have moved.
@@ -198,6 +199,9 @@ func (g *Governor) Update(used int64) (writeLimit int64, collect bool) {
 
 	sum := g.measure(now)
 	base := max(used-reads+g.uncollected, sum.bytes)
+	if used < g.cfg.Budget { // within the budget, queries stop no tenant
+		used -= min(reads, g.parts(readParts))
+	}
 	p := g.pressureOf(now, used, base, sum)
 	if !g.pressure.tight {
 		g.tightSince = now
@@ -252,7 +256,7 @@ func (g *Governor) measure(now time.Time) (sum totals) {
 // isCrowd reports whether many tenants have grown, and none stands out. Their full allowances would not fit.
 func (s totals) isCrowd() bool { return s.excess > 4*s.largestExcess }
 
-// pressureOf evaluates the measured memory use, and base, which is the estimated memory use without queries.
+// pressureOf evaluates the measured memory use, and base, which also includes the growth since the measurement.
 func (g *Governor) pressureOf(now time.Time, used, base int64, sum totals) pressure {
 	p := pressure{
 		shared:        sum.active > 1,

@@ -238,6 +238,20 @@ func TestQueriesDoNotThrottleANewTenant(t *testing.T) {
 	})
 }
 
+func TestQueriesStopNoTenant(t *testing.T) {
+	withNode(t, func(t *testing.T, n *modelNode) {
+		late := n.load("late", 68*percent)
+		late.grow(0, 0)
+		late.late = 2 * percent
+		n.reads = 6 * percent
+		n.run(time.Minute)
+		require.NoError(t, n.Refuses("late"))
+		late.late, n.reads = 8*percent, 0
+		n.run(tick)
+		require.ErrorContains(t, n.Refuses("late"), "late samples")
+	})
+}
+
 func TestABacklogStopsOnlyItsTenant(t *testing.T) {
 	withNode(t, func(t *testing.T, n *modelNode) {
 		n.heads["small"].late = percent / 2

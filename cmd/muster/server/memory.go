@@ -25,12 +25,18 @@ func (n *Node) newThrottle() {
 		Arriving:    n.quotas.Arriving,
 		Log:         n.component("ingest"),
 		Collections: n.cfg.Collections,
-		Reads: func() int64 {
-			bytes, _ := n.readMemory.Used()
-			return bytes
-		},
+		Reads:       n.queryBytes,
 	})
 	n.Reg.MustRegister(n.throttle)
+}
+
+// queryBytes estimates the part of the live heap, as of the last garbage collection, that belongs to reads. That
+// includes the indexes that they have opened in the bucket.
+func (n *Node) queryBytes() int64 {
+	if n.Bucket == nil || n.Bucket.cache == nil {
+		return n.readMemory.Collected()
+	}
+	return n.readMemory.Collected() + n.Bucket.cache.HeapBytes()
 }
 
 // admitConfig returns the limits of the write path's memory.
@@ -45,7 +51,7 @@ func (n *Node) admitConfig() admit.Config {
 		MinMemoryInterval: n.cfg.Timing.MinInterval,
 	}
 	if cfg.MemoryInUse == nil { // a simulated heap has no buffers
-		cfg.TransientMemory = blockdir.WritingBytes
+		cfg.TransientMemory = func() int64 { return blockdir.WritingBytes() + n.queryBytes() }
 	}
 	if n.throttle != nil {
 		cfg.Tenants = n.throttle

@@ -1,0 +1,84 @@
+package admit
+
+import (
+	"runtime"
+	"runtime/metrics"
+	"sync"
+)
+
+// heapMeter measures the memory that the Go runtime cannot release: live objects, stacks and its own data structures.
+//
+// Go counts all objects that are allocated during a collection as live. Beside queries, and especially on a busy CPU,
+// most of them are garbage, and can amount to a fifth of the budget. The meter omits them from a collection that it
+// forces, because it knows when that collection starts.
+type heapMeter struct {
+	mu         sync.Mutex
+	collection uint64 // number of the last collection with an exact result
+	live       int64  // bytes that were live when that collection started
+}
+
+// heapReading holds the runtime's statistics. Sizes are in bytes.
+type heapReading struct {
+	collections      uint64
+	allocated, freed int64 // since the start of the process
+	live, overhead   int64
+}
+
+// inUse implements Config.MemoryInUse.
+func (m *heapMeter) inUse(collect bool) int64 {
+	const attempts = 3 // one of Go's own collections may be running
+	for range attempts {
+		if !collect || m.collect() {
+			break
+		}
+	}
+	now := readHeap()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.live > 0 && now.collections == m.collection {
+		return m.live + now.overhead
+	}
+	return now.live + now.overhead
+}
+
+// collect runs a garbage collection, and reports whether it was the only one. Only then were all freed objects
+// allocated before it.
+func (m *heapMeter) collect() bool {
+	before := readHeap()
+	runtime.GC()
+	after := readHeap()
+	if after.collections != before.collections+1 {
+		return false
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.collection = after.collections
+	m.live = min(before.allocated-after.freed, after.live)
+	return true
+}
+
+func readHeap() heapReading {
+	s := []metrics.Sample{
+		{Name: "/gc/cycles/total:gc-cycles"},
+		{Name: "/gc/heap/allocs:bytes"},
+		{Name: "/gc/heap/frees:bytes"},
+		{Name: "/gc/heap/live:bytes"},
+		{Name: "/memory/classes/total:bytes"},
+		{Name: "/memory/classes/heap/objects:bytes"},
+		{Name: "/memory/classes/heap/unused:bytes"},
+		{Name: "/memory/classes/heap/free:bytes"},
+		{Name: "/memory/classes/heap/released:bytes"},
+	}
+	metrics.Read(s)
+	r := heapReading{
+		collections: s[0].Value.Uint64(),
+		allocated:   int64(s[1].Value.Uint64()),
+		freed:       int64(s[2].Value.Uint64()),
+		live:        int64(s[3].Value.Uint64()),
+		overhead:    int64(s[4].Value.Uint64()),
+	}
+	for _, heap := range s[5:] {
+		r.overhead -= int64(heap.Value.Uint64())
+	}
+	return r
+}
