@@ -110,6 +110,13 @@ groups:
         annotations:
           summary: "{{ $labels.tenant }} fills the memory and its writes get 503: muster cluster status names the metric and label that grew"
           runbook_url: http://{{ range query "topk(1, up{job=~'muster.*'})" }}{{ .Labels.instance }}{{ end }}/docs/runbooks.md#mustertenantthrottled
+      - alert: MusterTenantThrottled
+        expr: max by (job, tenant) (max_over_time(muster_ingest_tenant_throttled[2m])) > 0
+        for: 1h
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.tenant }} has been throttled for an hour, and its senders will soon drop samples: muster cluster status"
+          runbook_url: http://{{ range query "topk(1, up{job=~'muster.*'})" }}{{ .Labels.instance }}{{ end }}/docs/runbooks.md#mustertenantthrottled
       - alert: MusterTenantStopped
         expr: max by (job, tenant) (muster_tenant_stopped) > 0
         labels: {severity: warning}
@@ -215,6 +222,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: the cluster's CA expires in {{ $value | humanizeDuration }}: muster cert rotate-ca"
+          runbook_url: http://{{ range query "topk(1, up{job=~'muster.*'})" }}{{ .Labels.instance }}{{ end }}/docs/runbooks.md#mustercaexpires
+      - alert: MusterCAExpires
+        expr: min by (job) (muster_cluster_ca_expires_timestamp_seconds > 0) - time() < 3 * 86400
+        for: 1h
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: the cluster's CA expires in {{ $value | humanizeDuration }}, and then no node reaches another: muster cert rotate-ca"
           runbook_url: http://{{ range query "topk(1, up{job=~'muster.*'})" }}{{ .Labels.instance }}{{ end }}/docs/runbooks.md#mustercaexpires
       - alert: MusterNodeLacksSamples
         expr: muster_repair_lacking_minutes > 0 and increase(muster_repair_samples_total[30m]) == 0
@@ -327,7 +341,18 @@ groups:
       - alert: MusterNotificationsFail
         expr: increase(muster_rule_notifications_failed_total[10m]) > 0 unless on (job, instance) max_over_time(muster_cluster_has_leader[2m]) == 0
         for: 15m
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot deliver alerts to an Alertmanager: muster cluster status"
+          runbook_url: http://{{ range query "topk(1, up{job=~'muster.*'})" }}{{ .Labels.instance }}{{ end }}/docs/runbooks.md#musternotificationsfail
+      - alert: MusterNotificationsFail
+        # Nodes of release 0.8.0 lack the gauge, so any of their failures is critical.
+        expr: |
+          increase(muster_rule_notifications_failed_total[10m]) > 0
+            unless on (job, instance) max_over_time(muster_rule_notifications_undelivered_tenants[5m]) == 0
+            unless on (job, instance) max_over_time(muster_cluster_has_leader[2m]) == 0
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "alerts from {{ $labels.instance }} reach none of the default Alertmanagers: muster cluster status"
           runbook_url: http://{{ range query "topk(1, up{job=~'muster.*'})" }}{{ .Labels.instance }}{{ end }}/docs/runbooks.md#musternotificationsfail

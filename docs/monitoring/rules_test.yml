@@ -168,7 +168,7 @@ tests:
           - {labels: '{alertname="MusterBackupFails"}', value: 1}
           - {labels: '{alertname="MusterRuleGroupsFail"}', value: 1}
           - {labels: '{alertname="MusterRuleGroupsLate"}', value: 1}
-          - {labels: '{alertname="MusterNotificationsFail"}', value: 1}
+          - {labels: '{alertname="MusterNotificationsFail"}', value: 2}
     alert_rule_test: # rendered summaries
       - eval_time: 9h30m
         alertname: MusterNodeLacksSamples
@@ -216,6 +216,38 @@ tests:
         eval_time: 20m
         exp_samples:
           - {labels: '{alertname="MusterRuleGroupsFail"}', value: 1}
+
+  - name: only the loss of all default Alertmanagers pages
+    interval: 1m
+    input_series:
+      - {series: 'muster_rule_notifications_failed_total{job="muster", instance="one"}', values: 0+1x40}
+      - {series: 'muster_rule_notifications_undelivered_tenants{job="muster", instance="one"}', values: 0x10 1x3 0x30}
+      - {series: 'muster_rule_notifications_failed_total{job="muster", instance="all"}', values: 0+1x40}
+      - {series: 'muster_rule_notifications_undelivered_tenants{job="muster", instance="all"}', values: 2x40}
+      - {series: 'muster_rule_notifications_failed_total{job="muster", instance="older"}', values: 0+1x40}
+    promql_expr_test:
+      - expr: count by (instance, severity) (count_over_time(ALERTS{alertstate="firing"}[40m]))
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{instance="one", severity="warning"}', value: 1}
+          - {labels: '{instance="all", severity="warning"}', value: 1}
+          - {labels: '{instance="all", severity="critical"}', value: 1}
+          - {labels: '{instance="older", severity="warning"}', value: 1}
+          - {labels: '{instance="older", severity="critical"}', value: 1}
+
+  - name: a warning becomes critical shortly before its loss
+    interval: 1m
+    input_series:
+      - {series: 'muster_ingest_tenant_throttled{job="muster", instance="n1", tenant="lasting", cause="series"}', values: 1x70}
+      - {series: 'muster_ingest_tenant_throttled{job="muster", instance="n1", tenant="brief", cause="series"}', values: 1x40 0x30}
+      - {series: 'muster_cluster_ca_expires_timestamp_seconds{job="muster-days", instance="n1"}', values: 172800x70}
+      - {series: 'muster_cluster_ca_expires_timestamp_seconds{job="muster-weeks", instance="n1"}', values: 1728000x70}
+    promql_expr_test:
+      - expr: count by (alertname, job, tenant) (count_over_time(ALERTS{alertstate="firing", severity="critical"}[70m]))
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="MusterTenantThrottled", job="muster", tenant="lasting"}', value: 1}
+          - {labels: '{alertname="MusterCAExpires", job="muster-days"}', value: 1}
 
   - name: a lasting problem and a stopped tenant alert once for all nodes, and a short problem does not
     interval: 1m

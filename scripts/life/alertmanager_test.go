@@ -2,6 +2,7 @@ package life
 
 import (
 	"encoding/json"
+	"errors"
 	"net/http"
 	"sync"
 	"time"
@@ -20,19 +21,59 @@ type notification struct {
 
 // startAlertmanager runs a mock Alertmanager until the test ends. Partitions do not affect it.
 func (c *cluster) startAlertmanager() {
-	l, err := network.Listen(c.t.Context(), "tcp", c.Host(251)+":9093")
+	address := c.Host(251) + ":9093"
+	c.t.Cleanup(c.serveAlerts(address, c.receiveAlerts))
+	urls := []string{"http://" + address}
+	if c.spareAlertmanager {
+		c.startSpareAlertmanager()
+		c.t.Cleanup(func() { c.stopSpareAlertmanager() })
+		urls = append(urls, "http://"+c.spareAlertmanagerAddress())
+	}
+	var err error
+	c.alertmanagers, err = notify.FromURLs(urls...)
 	require.NoError(c.t, err)
-	c.alertmanagers, err = notify.FromURLs("http://" + l.Addr().String())
+}
+
+func (c *cluster) spareAlertmanagerAddress() string { return c.Host(251) + ":9094" }
+
+// startSpareAlertmanager runs a second replica, which only counts the alerts.
+func (c *cluster) startSpareAlertmanager() {
+	c.stopSpareAlertmanager = c.serveAlerts(c.spareAlertmanagerAddress(), func(_ http.ResponseWriter, request *http.Request) {
+		var alerts []notification
+		if json.NewDecoder(request.Body).Decode(&alerts) == nil {
+			c.spareAlerts.Add(int64(len(alerts)))
+		}
+	})
+}
+
+// restartAlertmanager stops the second replica for longer than MusterNotificationsFail waits.
+func (x *chaos) restartAlertmanager() {
+	down := 18*time.Minute + x.upTo(x.longest)
+	x.note("one of two Alertmanagers is stopped for %v", down.Round(time.Second))
+	x.stopSpareAlertmanager()
+	x.sleep(down)
+	before := x.spareAlerts.Load()
+	x.startSpareAlertmanager()
+	x.await("the restarted Alertmanager gets alerts", 5*time.Minute, func() error {
+		if x.spareAlerts.Load() == before {
+			return errors.New("it has got none")
+		}
+		return nil
+	})
+}
+
+func (c *cluster) serveAlerts(address string, receive http.HandlerFunc) (stop func()) {
+	l, err := network.Listen(c.t.Context(), "tcp", address)
 	require.NoError(c.t, err)
 	routes := http.NewServeMux()
-	routes.HandleFunc("POST /api/v2/alerts", c.receiveAlerts)
+	routes.HandleFunc("POST /api/v2/alerts", receive)
 	server := &http.Server{Handler: routes, ReadHeaderTimeout: time.Minute}
 	var running sync.WaitGroup
 	running.Go(func() { _ = server.Serve(l) })
-	c.t.Cleanup(func() {
+	return func() {
 		_ = server.Close()
 		running.Wait()
-	})
+	}
 }
 
 func (c *cluster) receiveAlerts(response http.ResponseWriter, request *http.Request) {

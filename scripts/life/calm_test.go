@@ -18,11 +18,12 @@ var hoursFlag = flag.Int("hours", 0, "least number of simulated hours of TestCal
 
 // calmActions holds the events of an ordinary week. Senders have their own; see agent.behave.
 var calmActions = map[string]func(*chaos){
-	"restart":     (*chaos).restartInTurn,
-	"pause":       (*chaos).pauseNodes,
-	"replace":     (*chaos).joinAndRemove,
-	"maintenance": (*chaos).maintain,
-	"blip":        (*chaos).interruptBucket,
+	"restart":      (*chaos).restartInTurn,
+	"pause":        (*chaos).pauseNodes,
+	"replace":      (*chaos).joinAndRemove,
+	"maintenance":  (*chaos).maintain,
+	"alertmanager": (*chaos).restartAlertmanager,
+	"blip":         (*chaos).interruptBucket,
 }
 
 // senderWarnings lists the warnings that no ordinary sender may cause.
@@ -32,6 +33,7 @@ var senderWarnings = []string{"MusterTenantStopped", "MusterRuleGroupsLate"}
 func TestCalm(t *testing.T) {
 	s, longest := production, 40*time.Minute
 	s.history, s.deleteDelay, s.ruleInterval = cmp.Or(*historyFlag, state.HistoryManage), realDeleteDelay, time.Minute
+	s.spareAlertmanager = true
 	if *hoursFlag == 0 {
 		s.slots, longest = stretched.slots, time.Minute
 	}

@@ -55,6 +55,8 @@ type settings struct {
 	deleteDelay time.Duration
 	// ruleInterval is the interval of each permanent tenant's rule group. 0 means no rules.
 	ruleInterval time.Duration
+	// spareAlertmanager adds a second Alertmanager, which may be stopped.
+	spareAlertmanager bool
 	// merges is the schedule of local merges. With the default, the retentions are too short for any.
 	merges tsdb.MergeSchedule
 }
@@ -100,6 +102,9 @@ type cluster struct {
 	// unrepaired names the nodes that have had a fault since the last call of recover.
 	unrepaired    map[string]bool
 	alertmanagers notify.Alertmanagers
+
+	stopSpareAlertmanager func()
+	spareAlerts           atomic.Int64 // alerts that the second Alertmanager has received
 
 	mu      sync.Mutex
 	nodes   []*node // current members

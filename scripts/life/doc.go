@@ -154,6 +154,7 @@
 //   - pause: all packets of the leader, and then of any node, are held for up to 90 seconds. Its timers keep running.
 //   - replace: one node joins and one is removed.
 //   - maintenance: a drained node is down for up to 47 minutes, and a node without a drain for up to 17.
+//   - alertmanager: one of two Alertmanagers is down for up to 58 minutes.
 //   - blip: for under a minute each, the bucket returns 503, 404 or a maintenance page, or hangs, while queries read it.
 //
 // Meanwhile four senders of three tenants lag by up to 3.5 minutes and restart. Two of them keep office hours, with

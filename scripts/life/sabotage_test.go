@@ -109,6 +109,10 @@ func TestSabotagedAlertingIsCaught(t *testing.T) {
 			shipped, "(muster_cluster_critical_problems or ", "(muster_cluster_problems or ",
 			"TestCalm", "maintenance", "FAILED: .* the critical alert MusterUnhealthy",
 		},
+		"one of two Alertmanagers pages": {
+			"cluster/ruler/notify/notify.go", `u.GetError() != "" && !u.GetPartly()`, `u.GetError() != ""`,
+			"TestCalm", "alertmanager", "FAILED: .* the critical alert MusterNotificationsFail",
+		},
 		"a recording rule ignores its inputs": {
 			"cluster/ruler/watermarks.go", "return m.until.Time().Before(sampleTime.Add(-m.offset))", "return true",
 			"TestCalm", "none", "FAILED: the recording rule .* late",

@@ -187,3 +187,26 @@ func TestProbesFindAnOutageWithoutAlerts(t *testing.T) {
 		f.requireCounts(0, 0)
 	})
 }
+
+func TestATenantIsUndeliveredOnlyIfNoDefaultAlertmanagerGetsItsAlerts(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		f.use("/down", "/flaky")
+		f.notify("A", 4*time.Hour) // as a group with an interval of an hour sends it
+		for range 60 {
+			require.True(t, f.reportAfter(time.Minute).Undelivered[0].Partly)
+			require.Zero(t, f.countUndelivered())
+		}
+		f.setFault("/down")
+		f.notify("A", 4*time.Hour)
+		time.Sleep(time.Minute)
+		require.Equal(t, 1, f.countUndelivered())
+		f.setFault("")
+		time.Sleep(time.Minute)
+		require.Zero(t, f.countUndelivered())
+
+		f.use()
+		f.notify("A", 4*time.Hour)
+		time.Sleep(time.Minute)
+		require.Equal(t, 1, f.countUndelivered(), "no Alertmanager is configured")
+	})
+}

@@ -84,6 +84,9 @@ func New(cfg Config) *Notifier {
 			Name: "muster_rule_notifications_failed_total", Help: "Alerts that did not reach an Alertmanager at the first attempt, directly or through another node, because a request failed, a queue was full or no Alertmanager is configured.",
 		}),
 	}
+	f.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "muster_rule_notifications_undelivered_tenants", Help: "Tenants whose alerts from this node reach none of the default Alertmanagers.",
+	}, func() float64 { return float64(n.countUndelivered()) })
 	n.requests, n.abort = context.WithCancel(context.Background())
 	return n
 }
@@ -131,9 +134,15 @@ func (n *Notifier) maintain() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	wanted := map[destination]bool{}
-	for r, q := range n.queues {
+	busy := map[string]bool{} // a tenant's idle queues stay with its others, as the record that its alerts have arrived
+	for _, q := range n.queues {
 		q.dropObsolete()
-		if !q.sending && len(q.retries) == 0 && time.Since(q.usedAt) >= idleTimeout {
+		if q.sending || len(q.retries) > 0 {
+			busy[q.tenant] = true
+		}
+	}
+	for r, q := range n.queues {
+		if !busy[q.tenant] && time.Since(q.usedAt) >= idleTimeout {
 			delete(n.queues, r)
 		} else if n.sections.has(r.destination) {
 			wanted[r.destination] = true
@@ -205,14 +214,8 @@ func (n *Notifier) Report(status *clusterpb.RulerStatus) {
 	defer n.mu.Unlock()
 	status.Alertmanagers = slices.Sorted(maps.Keys(n.sections))
 	status.Unreachable = n.unreachable()
-	failing := map[string]bool{}
-	for _, q := range n.queues {
-		if q.problem != "" && st.Tenant(q.tenant) != nil {
-			failing[q.tenant] = true
-		}
-	}
 	var all, partly []*clusterpb.UndeliveredAlerts
-	for _, tenant := range slices.Sorted(maps.Keys(failing)) {
+	for _, tenant := range n.failingTenants(st) {
 		switch u := n.undelivered(tenant, st.RuleOptions(st.Tenant(tenant)).Alertmanager); {
 		case u.GetError() == "": // only a former route has failed
 		case u.GetPartly():
@@ -223,6 +226,33 @@ func (n *Notifier) Report(status *clusterpb.RulerStatus) {
 	}
 	all = append(all, partly...)
 	status.Undelivered = all[:min(len(all), maxReported)]
+}
+
+// failingTenants returns the sorted tenants that have a failing queue. The caller holds n.mu.
+func (n *Notifier) failingTenants(st *state.State) []string {
+	failing := map[string]bool{}
+	for _, q := range n.queues {
+		if q.problem != "" && st.Tenant(q.tenant) != nil {
+			failing[q.tenant] = true
+		}
+	}
+	return slices.Sorted(maps.Keys(failing))
+}
+
+// countUndelivered returns the number of tenants whose alerts reach no Alertmanager of the default section.
+func (n *Notifier) countUndelivered() (tenants int) {
+	st := n.cfg.State()
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, tenant := range n.failingTenants(st) {
+		if st.RuleOptions(st.Tenant(tenant)).Alertmanager != DefaultSection {
+			continue
+		}
+		if u := n.undelivered(tenant, DefaultSection); u.GetError() != "" && !u.GetPartly() {
+			tenants++
+		}
+	}
+	return tenants
 }
 
 // undelivered returns the oldest failure of a tenant's current routes.
