@@ -16,6 +16,8 @@ import (
 // change is the control state command for a request, with the callbacks that build the response.
 type change struct {
 	command *clusterpb.Command
+	// local, if set, is called instead of proposing the command, because the object is not in the control state.
+	local func()
 	// current returns the object as it is now, for the response to a version conflict.
 	current func(*state.State) (object, error)
 	// answer builds the response body. If it is nil, the body is just the Outcome.
@@ -76,6 +78,12 @@ func (a *api) execute(r *http.Request, id requestKey, ask func(*http.Request) (c
 	dry, err := isDryRun(r)
 	if err != nil {
 		return c, false, nil, err
+	}
+	if c.local != nil {
+		if !dry {
+			c.local()
+		}
+		return c, dry, &clusterpb.ProposeResponse{Revision: a.node.State().Revision()}, nil
 	}
 	limit, err := a.timeoutOf(r)
 	if err != nil {

@@ -21,7 +21,13 @@ func (o *Status) addTokens(st *state.State, alarms []tokenuse.Alarm, now time.Ti
 		step := replacementStep(st, a)
 		remedy := step.When + ": `" + step.Command + "`"
 		if a.Refused {
-			o.warn(alarmTokenRefused, []Step{step}, "%s %s, but %s; %s", subject, state.TokenEndText(a.Token, now.UnixMilli()), refusedText(a, now), remedy)
+			next := []Step{step}
+			if a.Critical {
+				revoke := Step{When: "to lower the critical alert to a warning", Command: "muster tenant token revoke " + a.Tenant + " " + a.Token.GetId()}
+				next = append(next, revoke)
+				remedy += "; " + revoke.When + ": `" + revoke.Command + "`"
+			}
+			o.warn(alarmTokenRefused, next, "%s %s, but %s; %s", subject, state.TokenEndText(a.Token, now.UnixMilli()), refusedText(a, now), remedy)
 		} else {
 			o.warn(alarmTokenExpires, []Step{step}, "%s expires at %s, and was last used %s; %s",
 				subject, timeText(a.Token.GetExpiresMs()), agoText(now.UnixMilli()-int64(a.Last())), remedy)

@@ -262,7 +262,12 @@ type RevokedUse struct {
 // that none of them can delay the revocation.
 func (a *api) revocation(r *http.Request, tenant, id string) change {
 	before := state.TenantToken(a.node.State().Tenant(tenant), id)
+	var dismiss func()
+	if lapsed := a.cfg.TokenUses.FindLapsed(a.node.State(), id); lapsed != nil && lapsed.Tenant == tenant {
+		dismiss = func() { a.cfg.TokenUses.Dismiss(lapsed.Token) }
+	}
 	return change{
+		local:   dismiss,
 		command: &clusterpb.Command{Change: &clusterpb.Command_RevokeTenantToken{RevokeTenantToken: &clusterpb.RevokeTenantToken{Tenant: tenant, Id: id}}},
 		current: showTenant(tenant),
 		answer: func(out Outcome) any {

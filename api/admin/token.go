@@ -196,6 +196,9 @@ func (a *credentialAPI) revokeToken(r *http.Request) (change, error) {
 	if tenant := tenantOfToken(a.node.State(), id); tenant != "" {
 		return a.revocation(r, tenant, id), nil
 	}
+	if lapsed := a.cfg.TokenUses.FindLapsed(a.node.State(), id); lapsed != nil {
+		return a.revocation(r, lapsed.Tenant, id), nil
+	}
 	return change{
 		command: &clusterpb.Command{Change: &clusterpb.Command_RevokeToken{RevokeToken: &clusterpb.RevokeToken{Id: id}}},
 		current: showToken(id),

@@ -21,6 +21,9 @@ const (
 	replacedInUseFor = 5 * time.Minute
 	// refusedFor is the duration of the alarm after a refusal.
 	refusedFor = 2 * time.Minute
+	// A token was writing at its expiry if its last write was within writingFor, which includes the time that a crash
+	// can lose.
+	writingFor = 5*time.Minute + maxUnsaved
 	// maxExported limits the series of the metrics.
 	maxExported = 100
 )
@@ -30,9 +33,11 @@ type Alarm struct {
 	Owned
 	Use
 	Refused bool
+	// Critical is true if writes are refused, the token was writing when it expired, and nobody has revoked it.
+	Critical bool
 }
 
-// Alarms returns the refused tokens, and then the expiring tokens, each in the order of their expiry.
+// Alarms returns the critical tokens, the other refused tokens, and then the expiring tokens, each in the order of their expiry.
 func (t *Tracker) Alarms(st *state.State) (all []Alarm) {
 	now := t.now()
 	for k, r := range t.filter(func(r record) bool { return isWithin(r.latest(), now, inUseFor) }) {
@@ -40,15 +45,19 @@ func (t *Tracker) Alarms(st *state.State) (all []Alarm) {
 		if o == nil {
 			continue
 		}
-		isValid := st.TenantByToken(k[:]) != nil && !state.TokenExpired(o.Token, int64(now))
+		isListed := st.TenantByToken(k[:]) != nil
+		isValid := isListed && !state.TokenExpired(o.Token, int64(now))
 		isRefused := !isValid && isWithin(r.LastRefusal(), now, refusedFor)
+		wasWriting := r.Write >= model.Time(o.Token.GetExpiresMs()).Add(-writingFor)
+		isCritical := isRefused && wasWriting && isWithin(r.RefusedWrite, now, refusedFor) && (isListed || r.awaitsRevocation())
 		if isRefused || (isValid && t.ExpiresInUse(st.Tenant(o.Tenant), o.Token)) {
-			all = append(all, Alarm{*o, r.Use, isRefused})
+			all = append(all, Alarm{*o, r.Use, isRefused, isCritical})
 		}
 	}
 	rank := map[bool]int{true: 0, false: 1}
 	slices.SortFunc(all, func(a, b Alarm) int {
 		return cmp.Or(
+			cmp.Compare(rank[a.Critical], rank[b.Critical]),
 			cmp.Compare(rank[a.Refused], rank[b.Refused]),
 			cmp.Compare(a.Token.GetExpiresMs(), b.Token.GetExpiresMs()),
 			cmp.Compare(a.Token.GetId(), b.Token.GetId()),
@@ -83,12 +92,16 @@ var (
 	refusedDesc = prometheus.NewDesc("muster_tenant_token_refused",
 		"1 for an expired or revoked tenant token whose requests got 401 in the last two minutes.",
 		[]string{"tenant", "token", "name"}, nil)
+	criticalDesc = prometheus.NewDesc("muster_tenant_token_refusal_critical",
+		"For a refused tenant token: 1 if it expired while writing, is not revoked, and still gets writes, otherwise 0.",
+		[]string{"tenant", "token", "name"}, nil)
 )
 
 // Describe implements prometheus.Collector.
 func (*Tracker) Describe(out chan<- *prometheus.Desc) {
 	out <- expiresDesc
 	out <- refusedDesc
+	out <- criticalDesc
 }
 
 // Collect implements prometheus.Collector.
@@ -98,6 +111,11 @@ func (t *Tracker) Collect(out chan<- prometheus.Metric) {
 		labels := []string{a.Tenant, a.Token.GetId(), a.Token.GetName()}
 		if a.Refused {
 			out <- prometheus.MustNewConstMetric(refusedDesc, prometheus.GaugeValue, 1, labels...)
+			critical := 0.0
+			if a.Critical {
+				critical = 1
+			}
+			out <- prometheus.MustNewConstMetric(criticalDesc, prometheus.GaugeValue, critical, labels...)
 		} else {
 			out <- prometheus.MustNewConstMetric(expiresDesc, prometheus.GaugeValue, float64(a.Token.GetExpiresMs())/1000, labels...)
 		}

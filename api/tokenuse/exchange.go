@@ -129,5 +129,6 @@ func (t *Tracker) keepFile(ctx context.Context, round time.Duration) {
 
 func isNearlySaved(old, current record) bool {
 	lead := current.combine(old.Use, func(own, other model.Time) model.Time { return own - other })
-	return lead.latest() < model.Time(maxUnsaved.Milliseconds()) && old.Removed == current.Removed && old.Missed == current.Missed
+	old.Use = current.Use
+	return lead.latest() < model.Time(maxUnsaved.Milliseconds()) && old == current
 }

@@ -67,6 +67,10 @@ type record struct {
 	Missed model.Time `json:"missed,omitzero"`
 	// Removed is set if a node has seen the token's revocation or expiry. It is immutable.
 	Removed *Owned `json:"removed,omitempty"`
+	// Lapsed is set if the leader has removed the token because of its expiry, and Dismissed if an operator has revoked
+	// it afterwards.
+	Lapsed    bool `json:"lapsed,omitempty"`
+	Dismissed bool `json:"dismissed,omitempty"`
 }
 
 // A key is the hash of a token. Unlike the ID, only a client with the secret can refer to it.
@@ -174,7 +178,8 @@ func (t *Tracker) Observe(old, next *state.State, changed state.ChangedKeys) {
 	compare := func(was *clusterpb.Tenant) bool {
 		for _, token := range was.GetTokens() {
 			if next.TenantByToken(token.GetHash()) == nil && next.Tenant(was.GetId()) != nil {
-				t.merge(keyOf(token.GetHash()), record{Missed: now, Removed: &Owned{was.GetId(), was.GetIncarnation(), token}})
+				lapsed := next.Tenant(was.GetId()).GetVersion() == was.GetVersion() // a revocation changes the version
+				t.merge(keyOf(token.GetHash()), record{Missed: now, Removed: &Owned{was.GetId(), was.GetIncarnation(), token}, Lapsed: lapsed})
 			}
 		}
 		return true
@@ -194,6 +199,8 @@ func (t *Tracker) merge(k key, other record) {
 	r, known := t.records[k]
 	r.Use = r.combine(other.Use, func(own, other model.Time) model.Time { return max(own, other) })
 	r.Removed = cmp.Or(r.Removed, other.Removed)
+	r.Lapsed = r.Lapsed || other.Lapsed
+	r.Dismissed = r.Dismissed || other.Dismissed
 	if !known {
 		r.Missed = other.Missed
 	}
@@ -214,6 +221,23 @@ func (t *Tracker) FindRemoved(tenant *clusterpb.Tenant, id string) *clusterpb.Te
 	}
 	return nil
 }
+
+// FindLapsed returns the token with an ID that was removed because of its expiry and is not revoked, or nil.
+func (t *Tracker) FindLapsed(st *state.State, id string) *Owned {
+	for k, r := range t.filter(func(r record) bool { return r.awaitsRevocation() && r.Removed != nil && r.Removed.Token.GetId() == id }) {
+		if st.TenantByToken(k[:]) == nil {
+			return r.resolve(st, k)
+		}
+	}
+	return nil
+}
+
+// Dismiss records the revocation of a token from FindLapsed.
+func (t *Tracker) Dismiss(token *clusterpb.TenantToken) {
+	t.merge(keyOf(token.GetHash()), record{Dismissed: true})
+}
+
+func (r record) awaitsRevocation() bool { return r.Lapsed && !r.Dismissed }
 
 func (o *Owned) belongsTo(t *clusterpb.Tenant) bool {
 	return t.GetId() == o.Tenant && t.GetIncarnation() == o.Incarnation

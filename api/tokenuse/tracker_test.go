@@ -201,3 +201,43 @@ func TestNotingAUseAllocatesNothing(t *testing.T) {
 	require.Zero(t, testing.AllocsPerRun(100, func() { tracker.Note(token, true, false) }))
 	require.NotZero(t, tracker.Of(token).Write)
 }
+
+func TestRefusedWritesAreCriticalUntilTheTokenIsRevoked(t *testing.T) {
+	withBed(t, func(t *testing.T, b *bed) {
+		var tokens []*clusterpb.TenantToken
+		for _, id := range []string{"idle", "lapsed", "reader", "revoked", "revoked-early"} {
+			tokens = append(tokens, b.create(id, "", time.Hour))
+		}
+		critical := func() (ids []string) {
+			for _, token := range tokens {
+				b.Note(token, token.GetId() != "reader", true)
+			}
+			for _, a := range b.Alarms(b.control.State()) {
+				if a.Critical {
+					ids = append(ids, a.Token.GetId())
+				}
+			}
+			return ids
+		}
+		b.Note(tokens[0], true, false)
+		time.Sleep(59 * time.Minute)
+		for _, token := range tokens[1:] {
+			b.Note(token, true, false)
+		}
+		b.apply(&clusterpb.RevokeTenantToken{Tenant: "a", Id: "revoked-early"})
+		time.Sleep(2 * time.Minute)
+		require.Empty(t, b.alarms())
+		require.Equal(t, []string{"lapsed", "revoked"}, critical())
+		b.apply(&clusterpb.RevokeTenantToken{Tenant: "a", Id: "revoked"})
+		require.Equal(t, []string{"lapsed"}, critical())
+
+		time.Sleep(2 * day)
+		b.apply(&clusterpb.Expire{TokensBeforeMs: time.Now().Add(-day).UnixMilli()})
+		require.Empty(t, b.control.State().Tenant("a").GetTokens())
+		require.Equal(t, []string{"lapsed"}, critical(), "the leader's cleanup is no revocation")
+		require.Nil(t, b.FindLapsed(b.control.State(), "revoked"))
+		b.Dismiss(b.FindLapsed(b.control.State(), "lapsed").Token)
+		require.Empty(t, critical())
+		require.Len(t, b.alarms(), len(tokens))
+	})
+}

@@ -146,7 +146,15 @@ groups:
           summary: "token {{ $labels.token }}{{ with $labels.name }} ({{ . }}){{ end }} of {{ $labels.tenant }} is in use and expires in {{ $value | humanizeDuration }}: muster tenant token rotate {{ $labels.tenant }} {{ $labels.token }}"
           runbook_url: http://{{ range query "topk(1, up{job=~'muster.*'})" }}{{ .Labels.instance }}{{ end }}/docs/runbooks.md#mustertokenexpires
       - alert: MusterTokenRefused
-        expr: max by (job, tenant, token, name) (max_over_time(muster_tenant_token_refused[5m])) > 0
+        expr: max by (job, tenant, token, name) (last_over_time(muster_tenant_token_refusal_critical[5m])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "token {{ $labels.token }}{{ with $labels.name }} ({{ . }}){{ end }} of {{ $labels.tenant }} has expired in use, and its sender drops all samples: muster cluster status"
+          runbook_url: http://{{ range query "topk(1, up{job=~'muster.*'})" }}{{ .Labels.instance }}{{ end }}/docs/runbooks.md#mustertokenrefused
+      - alert: MusterTokenRefused
+        expr: |
+          max by (job, tenant, token, name) (max_over_time(muster_tenant_token_refused[5m])) > 0
+            unless on (job, tenant, token) last_over_time(muster_tenant_token_refusal_critical[5m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "a client uses the expired or revoked token {{ $labels.token }}{{ with $labels.name }} ({{ . }}){{ end }} of {{ $labels.tenant }}, and senders drop such samples: muster cluster status"

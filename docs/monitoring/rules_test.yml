@@ -298,6 +298,24 @@ tests:
       - eval_time: 25m
         alertname: MusterTokenRefused
 
+  - name: a token that expired while writing pages until it is revoked
+    interval: 1m
+    input_series:
+      - {series: 'up{job="muster", instance="n1"}', values: 1x20}
+      - {series: 'muster_tenant_token_refused{job="muster", instance="n1", tenant="a", token="t1"}', values: 1x20}
+      - {series: 'muster_tenant_token_refusal_critical{job="muster", instance="n1", tenant="a", token="t1"}', values: 1x9 0x10}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: MusterTokenRefused
+        exp_alerts:
+          - exp_labels: {severity: critical, job: muster, tenant: a, token: t1}
+            exp_annotations: {summary: "token t1 of a has expired in use, and its sender drops all samples: muster cluster status", runbook_url: "http://n1/docs/runbooks.md#mustertokenrefused"}
+      - eval_time: 10m
+        alertname: MusterTokenRefused
+        exp_alerts:
+          - exp_labels: {severity: warning, job: muster, tenant: a, token: t1}
+            exp_annotations: {summary: "a client uses the expired or revoked token t1 of a, and senders drop such samples: muster cluster status", runbook_url: "http://n1/docs/runbooks.md#mustertokenrefused"}
+
   - name: a shortened series_retention warns until it is final
     interval: 1m
     input_series:
