@@ -52,6 +52,8 @@ type built struct {
 	parts   []merge.Part
 	content string  // equal for two builds only if their files are equal
 	inputs  []input // the blocks that were read to their end
+	// omitsWaiting is true if the parts lack samples of waiting inputs, because shipped inputs have them.
+	omitsWaiting bool
 }
 
 // bucketError marks a shipping error that was caused by the bucket.
@@ -250,7 +252,7 @@ func (s *Shipper) merge(ctx context.Context, dir string, j job, inputs []input, 
 		return built{}, merge.Check(ctx, append(sets, merge.Input{Series: storage.EmptyChunkSeriesSet(), VoteOnly: true}), o)
 	}
 	result, err := merge.Write(ctx, dir, j.id, sets, o)
-	b := built{content: fmt.Sprint(result.Checksum), inputs: inputs}
+	b := built{content: fmt.Sprint(result.Checksum), inputs: inputs, omitsWaiting: result.OmitsWaiting}
 	if err != nil || result.Stats.NumSamples == 0 {
 		return b, err
 	}
@@ -321,7 +323,7 @@ func (s *Shipper) wholeBlock(ctx context.Context, dir string, src Source, j job,
 		return part, nil
 	}
 	_ = os.RemoveAll(dir) // frees the space of a failed copy during the upload
-	return built{[]merge.Part{{Block: b.Block, Form: j.form()}}, in.ID.String(), []input{in}}, nil
+	return built{parts: []merge.Part{{Block: b.Block, Form: j.form()}}, content: in.ID.String(), inputs: []input{in}}, nil
 }
 
 var errInputsChanged = errors.New("the blocks have changed since an upload failed, so the next attempt uses a new block ID")

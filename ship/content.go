@@ -69,9 +69,9 @@ func (s *Shipper) contentOfUpload(ctx context.Context, dir string, j job, of bui
 		c.FilteredBy = s.cfg.Uploads.instance()
 		c.ErasedBy = applied.erasedBy(span)
 	}
-	hasAll := len(of.parts) == 1 && !slices.ContainsFunc(of.inputs, func(in input) bool { return in.Shipped || in.voteOnly })
+	hasWaiting := len(of.parts) == 1 && !of.omitsWaiting && !slices.ContainsFunc(of.inputs, func(in input) bool { return in.voteOnly })
 	for i, in := range slices.DeleteFunc(slices.Clone(of.inputs), func(in input) bool { return in.voteOnly }) {
-		c.Inputs = append(c.Inputs, in.originalsIn(j.Window, hasAll)...)
+		c.Inputs = append(c.Inputs, in.originalsIn(j.Window, hasWaiting && !in.Shipped)...)
 		if i == 0 {
 			c.AlsoIn = in.AlsoIn
 		}

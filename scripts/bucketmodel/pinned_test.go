@@ -28,6 +28,7 @@ var pinned = []struct {
 	{"merged local blocks in the wrong bucket", 1447, "backlog,errors,switch,days,vanish,minutes,days,switch"},
 	{"a typo, and steps around a loss", 2, "backlog,backlog,days,typo,keep,vanish,keep,days,keep"},
 	{"a second upload without the samples that have left the node", 719, "backlog,keep,days,return,vanish,days,vanish,restore,days,restore"},
+	{"late samples beside a shipped block, and the wrong bucket", 1933, "backlog,vanish,upload,vanish,typo,restore,restore,vanish,vanish,switch,expire"},
 }
 
 func TestPinnedHistories(t *testing.T) {

@@ -88,19 +88,23 @@ type Result struct {
 	blockdir.Block
 	// Checksum is equal for two results only if their chunk files and indexes are equal.
 	Checksum uint64
+	// OmitsWaiting is true if the block lacks a sample of a waiting input, because a shipped input has it.
+	OmitsWaiting bool
 }
 
 // Write merges the inputs into a new block in dir and verifies it. The caller removes dir, also after
 // an error.
 func Write(ctx context.Context, dir string, id ulid.ULID, inputs []Input, o Options) (Result, error) {
 	written := newChecksum(o.SegmentBytes)
+	omitsWaiting := false
 	meta, err := blockdir.Write(dir, id, func(dir string) (promtsdb.BlockMeta, error) {
 		w, err := blockdir.NewWriter(dir, o.SegmentBytes)
 		if err != nil {
 			return promtsdb.BlockMeta{}, err
 		}
 		defer w.Close()
-		if err := writeSeries(ctx, w, inputs, o, written); err != nil {
+		omitsWaiting, err = writeSeries(ctx, w, inputs, o, written)
+		if err != nil {
 			return promtsdb.BlockMeta{}, err
 		}
 		return w.Finish(ctx)
@@ -108,19 +112,23 @@ func Write(ctx context.Context, dir string, id ulid.ULID, inputs []Input, o Opti
 	if err != nil || meta.Stats.NumSamples == 0 {
 		return Result{}, err
 	}
-	result := Result{blockdir.Block{BlockMeta: meta, Dir: dir}, written.hash.Sum64()}
+	result := Result{blockdir.Block{BlockMeta: meta, Dir: dir}, written.hash.Sum64(), omitsWaiting}
 	return result, result.readBack(ctx, o.SegmentBytes)
 }
 
-func writeSeries(ctx context.Context, w *blockdir.Writer, inputs []Input, o Options, written *checksum) error {
-	return eachSeries(ctx, inputs, o, func() int64 { return o.SegmentBytes + w.EntryBytes() }, func(s *series) error {
+func writeSeries(ctx context.Context, w *blockdir.Writer, inputs []Input, o Options, written *checksum) (omitsWaiting bool, err error) {
+	err = eachSeries(ctx, inputs, o, func() int64 { return o.SegmentBytes + w.EntryBytes() }, func(s *series) error {
 		out, err := s.output(o)
+		if err == nil && !omitsWaiting {
+			omitsWaiting, err = s.omitsWaiting(out)
+		}
 		if err != nil {
 			return err
 		}
 		written.add(s.labels, out)
 		return w.Add(s.labels, out)
 	})
+	return omitsWaiting, err
 }
 
 // eachSeries calls visit for each series of the inputs, in label order.

@@ -1,6 +1,7 @@
 package merge
 
 import (
+	"cmp"
 	"math/bits"
 	"slices"
 
@@ -35,6 +36,34 @@ func (s *series) output(o Options) ([]chunks.Meta, error) {
 }
 
 func isShipped(c chunk) bool { return c.shipped != 0 }
+
+// omitsWaiting reports whether a timestamp of a waiting chunk is missing from the series' output.
+func (s *series) omitsWaiting(output []chunks.Meta) (_ bool, err error) {
+	if !slices.ContainsFunc(s.in, isShipped) {
+		return false, nil
+	}
+	var written, waiting []sample
+	for _, c := range output {
+		if written, err = s.reader.appendAll(written, c.Chunk.Iterator(nil)); err != nil {
+			return false, err
+		}
+	}
+	for _, c := range s.in {
+		if c.waiting == 0 {
+			continue
+		}
+		if waiting, err = s.reader.appendAll(waiting[:0], c.Chunk.Iterator(nil)); err != nil {
+			return false, err
+		}
+		for _, at := range waiting {
+			_, found := slices.BinarySearchFunc(written, at.t, func(w sample, t int64) int { return cmp.Compare(w.t, t) })
+			if !found {
+				return true, nil
+			}
+		}
+	}
+	return false, nil
+}
 
 // withShipped returns the unshipped samples of overlapping chunks, given as fresh, together with their
 // shipped samples that may be repeated.

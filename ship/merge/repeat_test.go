@@ -1,8 +1,12 @@
 package merge
 
 import (
+	"path/filepath"
 	"testing"
 
+	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
 )
 
@@ -39,4 +43,30 @@ func TestALateBlockStaysWithinItsWindow(t *testing.T) {
 	got := mergedWith(t, o, input("a", true, point{t: 1}), input("a", true, point{t: 9}, point{t: 10}),
 		input("a", true, point{t: 19}, point{t: 20}), input("a", false, point{t: 15}))
 	require.Equal(t, map[int64]string{10: "0", 15: "0", 19: "0"}, got)
+}
+
+func TestAResultReportsWhetherItOmitsAWaitingSample(t *testing.T) {
+	ofOtherSeries := func(shipped bool) Input {
+		series := encode(labels.FromStrings("__name__", "other"), []point{{t: 2}})
+		return Input{Node: "b", Shipped: shipped, Series: &listSet{n: 1, series: func(int) storage.ChunkSeries { return series }}}
+	}
+	late := func() Input { return input("a", false, point{t: 1}, point{t: 3}) }
+	for name, c := range map[string]struct {
+		inputs []Input
+		quorum int
+		omits  bool
+	}{
+		"nothing is shipped":            {[]Input{late(), ofOtherSeries(false)}, 1, false},
+		"another series is shipped":     {[]Input{late(), ofOtherSeries(true)}, 1, false},
+		"another sample is shipped":     {[]Input{late(), input("b", true, point{t: 2})}, 2, false},
+		"a shipped sample is repeated":  {[]Input{late(), input("b", true, point{t: 3})}, 2, false},
+		"a shipped sample is left out":  {[]Input{late(), input("b", true, point{t: 3})}, 3, true},
+		"a waiting series is unchanged": {[]Input{late(), ofOtherSeries(false), ofOtherSeries(true)}, 1, true},
+	} {
+		o := options()
+		o.Repeat.Quorum = c.quorum
+		result, err := Write(t.Context(), filepath.Join(t.TempDir(), "out"), ulid.Make(), c.inputs, o)
+		require.NoError(t, err, name)
+		require.Equal(t, c.omits, result.OmitsWaiting, name)
+	}
 }
