@@ -7,10 +7,26 @@ const textCell = (text) => (text === '' ? '' : '"' + text.replace(formulaStart, 
 
 const numberCell = (text = '') => (text.endsWith('Inf') ? textCell(text) : text)
 
+/** Returns the cells of the first row. A label whose heading is taken gets the prefix label_, repeatedly if necessary. */
+function headings(labelNames, valueNames) {
+  const names = ['time', ...labelNames, ...valueNames]
+  const owners = new Map() // the column that keeps each heading
+  names.forEach((name, i) => {
+    if (!owners.has(textCell(name)) || i > labelNames.length) owners.set(textCell(name), i)
+  })
+  return names.map((name, i) => {
+    while (owners.get(textCell(name)) !== i) {
+      name = 'label_' + name
+      if (!owners.has(textCell(name))) owners.set(textCell(name), i)
+    }
+    return textCell(name)
+  })
+}
+
 export function toCSV(series, isText) {
   const names = [...new Set(series.flatMap((s) => Object.keys(s.metric)))].sort()
   const hasHistograms = series.some((s) => s.histogram || s.histograms)
-  const lines = [['time', ...names, 'value', ...(hasHistograms ? ['count', 'sum'] : [])].map(textCell).join(',')]
+  const lines = [headings(names, hasHistograms ? ['value', 'count', 'sum'] : ['value']).join(',')]
   for (const s of series) {
     const labels = names.map((name) => textCell(Object.hasOwn(s.metric, name) ? s.metric[name] : ''))
     const samples = [s.value, s.histogram, ...(s.values ?? []), ...(s.histograms ?? [])].filter(Boolean).sort((a, b) => a[0] - b[0])

@@ -63,6 +63,30 @@ func (s csvSeries) samples() []*csvSample {
 	return all
 }
 
+// headings returns the cells of the first row, which are unique. A label whose heading is taken gets the prefix label_,
+// repeatedly if necessary. All other columns keep their names.
+func headings(labelNames, valueNames []string) []string {
+	names := slices.Concat([]string{"time"}, labelNames, valueNames)
+	cells := make([]string, len(names))
+	owners := map[string]int{} // the column that keeps each heading
+	for i, name := range names {
+		cells[i] = textCell(name)
+		if _, taken := owners[cells[i]]; !taken || i > len(labelNames) {
+			owners[cells[i]] = i
+		}
+	}
+	for i, name := range names {
+		for owners[cells[i]] != i {
+			name = "label_" + name
+			cells[i] = textCell(name)
+			if _, taken := owners[cells[i]]; !taken {
+				owners[cells[i]] = i
+			}
+		}
+	}
+	return cells
+}
+
 // CSV prints a query's result with one row for each sample: the time in UTC, the labels and the value. Native histograms
 // add the columns count and sum.
 func CSV(out io.Writer, resultType string, raw json.RawMessage) error {
@@ -80,14 +104,11 @@ func CSV(out io.Writer, resultType string, raw json.RawMessage) error {
 		maps.Copy(used, s.Metric)
 	}
 	names := slices.Sorted(maps.Keys(used))
-	heading := slices.Concat([]string{"time"}, names, []string{"value"})
+	valueNames := []string{"value"}
 	if slices.ContainsFunc(all, func(s csvSeries) bool { return s.Histogram != nil || len(s.Histograms) > 0 }) {
-		heading = append(heading, "count", "sum")
+		valueNames = append(valueNames, "count", "sum")
 	}
-	row := make([]string, len(heading))
-	for i, name := range heading {
-		row[i] = textCell(name)
-	}
+	row := headings(names, valueNames)
 	w := bufio.NewWriter(out)
 	_, _ = w.WriteString(strings.Join(row, ",") + "\n") // Flush returns the error
 	valueCell := numberCell

@@ -26,3 +26,20 @@ func TestCSVHasOneRowForEachSampleAndNoFormula(t *testing.T) {
 		require.Equal(t, c.want, out.String())
 	}
 }
+
+func TestCSVHeadingsAreUnique(t *testing.T) {
+	for _, c := range []struct{ series, want string }{
+		{`"metric":{"value":"77"},"value":[1,"1"]`, `"time","label_value","value" 1970-01-01 00:00:01,"77",1`},
+		{`"metric":{"time":"a","label_time":"b"},"value":[1,"1"]`, `"time","label_time","label_label_time","value" 1970-01-01 00:00:01,"b","a",1`},
+		{`"metric":{"count":"a","sum":"b"},"value":[1,"1"]`, `"time","count","sum","value" 1970-01-01 00:00:01,"a","b",1`},
+		{
+			`"metric":{"count":"a","sum":"b"},"histogram":[1,{"count":"3","sum":"4"}]`,
+			`"time","label_count","label_sum","value","count","sum" 1970-01-01 00:00:01,"a","b",,3,4`,
+		},
+		{`"metric":{"'=a":"a","=a":"b"},"value":[1,"1"]`, `"time","'=a","label_=a","value" 1970-01-01 00:00:01,"a","b",1`},
+	} {
+		var out strings.Builder
+		require.NoError(t, CSV(&out, "vector", []byte("[{"+c.series+"}]")))
+		require.Equal(t, c.want+"\n", strings.Replace(out.String(), "\n", " ", 1))
+	}
+}

@@ -19,7 +19,7 @@ func TestBothConsolesSortMetricsAndDownloadResults(t *testing.T) {
 	n := newBed(t, 1, 1)
 	at := time.Now().Add(-time.Minute).Truncate(time.Second)
 	n.write(0, "", batch("many", 30, at.UnixMilli())...)
-	n.write(0, "", sample{labels.FromStrings("__name__", "few", "path", "=cmd;@x \"y\"", "text", consoletest.Hostile), at.UnixMilli(), -7})
+	n.write(0, "", sample{labels.FromStrings("__name__", "few", "path", "=cmd;@x \"y\"", "text", consoletest.Hostile, "time", "a", "value", "b", "label_value", "c"), at.UnixMilli(), -7})
 	n.query(0, "-t", "default-tenant", "few")
 	for _, address := range []string{openConsole(t, n.nodes[0].cfg.DataDir), "http://" + n.nodes[0].cfg.Write} {
 		b := browse(t, address)
