@@ -18,6 +18,9 @@ import (
 type saved struct {
 	// SinceMs is like Record.SinceMs, for all tenants.
 	SinceMs int64 `json:"since_ms"`
+	// UntilMs is a recent time at which the node was running, in Unix milliseconds. Release 0.8.0 does not write it.
+	UntilMs int64   `json:"until_ms,omitzero"`
+	Pauses  []Pause `json:"pauses,omitempty"`
 	// Members has the name and incarnation of each member since that time. It is nil before the tracking has begun.
 	Members []string `json:"members"`
 	// Revision is the revision of the control state from which Members comes. A starting node replays earlier states.
@@ -26,10 +29,14 @@ type saved struct {
 	Tenants map[string]*Record `json:"tenants"`
 }
 
-// observe applies a change of the control state. The caller holds the lock.
+// observe applies the current time and control state. The caller holds the lock.
 func (t *Tracker) observe() {
+	if !t.loaded {
+		return
+	}
+	t.advance(t.cfg.Now().UnixMilli())
 	st := t.cfg.State()
-	if !t.loaded || st == t.checked || st.Revision() < t.Revision || !st.Supports(state.MetricUse) { // an older release may still run in between
+	if st == t.checked || st.Revision() < t.Revision || !st.Supports(state.MetricUse) { // an older release may still run in between
 		return
 	}
 	t.checked = st
@@ -50,7 +57,8 @@ func (t *Tracker) observe() {
 	}
 }
 
-// Run reads the file, and keeps it current until ctx ends. The file changes only with a day's first use of a selector.
+// Run reads the file, and keeps it current until ctx ends. The file changes with a day's first use of a selector,
+// and every saveProgressMs.
 func (t *Tracker) Run(ctx context.Context) error {
 	// saveShare limits the time that writing a large file takes.
 	const saveShare = 20
@@ -84,6 +92,7 @@ func (t *Tracker) load() {
 	defer t.mu.Unlock()
 	t.SinceMs = max(t.SinceMs, file.SinceMs)
 	t.Members, t.Revision = file.Members, file.Revision
+	t.UntilMs, t.Pauses = file.UntilMs, file.Pauses
 	for id, r := range file.Tenants {
 		if r != nil {
 			t.merge(id, r)
@@ -117,7 +126,9 @@ func (t *Tracker) takeChanges() (_ saved, changed bool) {
 		return saved{}, false
 	}
 	t.changed = false
-	file := saved{SinceMs: t.SinceMs, Members: t.Members, Revision: t.Revision, Tenants: make(map[string]*Record, len(t.Tenants))}
+	file := t.saved
+	file.Pauses = slices.Clone(t.Pauses)
+	file.Tenants = make(map[string]*Record, len(t.Tenants))
 	for id, r := range t.Tenants {
 		one := *r
 		one.Names = maps.Clone(r.Names)

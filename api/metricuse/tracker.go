@@ -2,7 +2,8 @@
 //
 // It records the name matchers of selectors instead of the series that they find, so that cached results and selectors
 // that match nothing count too. A metric is known to be unused only from Record.SinceMs on. That time moves forward
-// whenever records may have been lost: when they exceed their limit, or a member leaves with its own.
+// whenever records may have been lost: when they exceed their limit, a member leaves with its own, or a data directory
+// may have been restored from a backup.
 package metricuse
 
 import (
@@ -51,6 +52,8 @@ type Record struct {
 	Patterns map[string]Day `json:"patterns,omitempty"`
 	// Unnamed is the last day of a selector that matches all names.
 	Unnamed Day `json:"unnamed,omitzero"`
+	// Pauses has the node's pauses. Only Tracker.Of sets it.
+	Pauses []Pause `json:"pauses,omitempty"`
 
 	bytes int
 }
@@ -138,6 +141,12 @@ func matchesAllNames(m *labels.Matcher) bool {
 func IsUnnamed(selector []*labels.Matcher) bool { return useOf(selector).isUnnamed() }
 
 func (u use) isUnnamed() bool { return len(u.names) == 0 && u.pattern == "" }
+
+// IsSearch reports whether a lookup of series or labels is a search among metric names, which uses no metric. Query
+// editors send such lookups while the user types. The label argument is the label whose values are listed, or "".
+func IsSearch(label string, selector []*labels.Matcher) bool {
+	return label == model.MetricNameLabel || useOf(selector).pattern != ""
+}
 
 // has reports whether the record, which may be nil, already has a use on the given day.
 func (r *Record) has(u use, day Day) bool {
@@ -267,7 +276,7 @@ func (t *Tracker) Of(tenant *clusterpb.Tenant) *Record {
 	if t.Members == nil {
 		return nil
 	}
-	out := &Record{SinceMs: max(t.SinceMs, tenant.GetCreatedMs())}
+	out := &Record{SinceMs: max(t.SinceMs, tenant.GetCreatedMs()), Pauses: slices.Clone(t.Pauses)}
 	out.Merge(t.Tenants[""])
 	if own := t.Tenants[tenant.GetId()]; own != nil && own.Incarnation == tenant.GetIncarnation() {
 		out.Merge(own)

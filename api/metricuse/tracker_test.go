@@ -73,3 +73,38 @@ func TestTooManySelectorsShortenTheTrackedTimeOfOnlyTheirTenant(t *testing.T) {
 	require.Equal(t, DayOf(began).EndMs(), tracker.Of(c.State().Tenant("a")).SinceMs, "the tracking resumes tomorrow")
 	require.Equal(t, began, tracker.Of(c.State().Tenant("b")).SinceMs)
 }
+
+func TestTheTrackedTimeBeginsAfterAPauseOfAllMembers(t *testing.T) {
+	paused := func(pauses ...Pause) *Record { return &Record{SinceMs: 1, Pauses: pauses} }
+	for want, members := range map[int64][]*Record{
+		20: {paused(Pause{10, 20})},
+		18: {paused(Pause{10, 20}, Pause{30, 40}), paused(Pause{5, 18}), paused(Pause{12, 25})},
+		1:  {paused(Pause{10, 20}), paused(Pause{20, 30})},
+	} {
+		require.Equal(t, want, Combine(members).SinceMs)
+	}
+	require.EqualValues(t, 1, Combine([]*Record{paused(Pause{10, 20}), paused(), nil}).SinceMs)
+}
+
+func TestOnlyALongTimeWithoutARecordIsAPause(t *testing.T) {
+	c := newTrackedCluster(t)
+	restartAfter := func(d time.Duration) *Record {
+		c.now = c.now.Add(d)
+		tracker := c.startTracker()
+		require.NoError(t, tracker.save())
+		return tracker.Of(c.State().Tenant("a"))
+	}
+	for range 10 {
+		require.Empty(t, restartAfter(30*time.Minute).Pauses)
+	}
+	stopped := c.now.UnixMilli()
+	first := Pause{stopped, stopped + 2*minPauseMs}
+	require.Equal(t, []Pause{first}, restartAfter(2*time.Hour).Pauses)
+	require.Equal(t, []Pause{first}, restartAfter(time.Minute).Pauses)
+	for range maxPauses {
+		restartAfter(2 * time.Hour)
+	}
+	got := restartAfter(0)
+	require.Len(t, got.Pauses, maxPauses)
+	require.Equal(t, first.EndMs, got.SinceMs)
+}

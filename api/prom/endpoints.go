@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/stats"
 
+	"github.com/muster-metrics/muster/api/metricuse"
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
@@ -96,7 +97,7 @@ func (a *API) series(ctx context.Context, q *query, r *http.Request) (*response,
 	if len(r.Form["match[]"]) == 0 {
 		return nil, apiError{http.StatusBadRequest, "bad_data", errors.New("no match[] parameter provided")}
 	}
-	l, err := a.newListRequest(q, r)
+	l, err := a.newListRequest(q, r, "")
 	if err != nil {
 		return nil, err
 	}
@@ -127,7 +128,7 @@ func (a *API) series(ctx context.Context, q *query, r *http.Request) (*response,
 }
 
 func (a *API) labelNames(ctx context.Context, q *query, r *http.Request) (*response, error) {
-	return a.labelStrings(q, r, func(l *listRequest, hints *storage.LabelHints, ms []*labels.Matcher) ([]string, error) {
+	return a.labelStrings(q, r, "", func(l *listRequest, hints *storage.LabelHints, ms []*labels.Matcher) ([]string, error) {
 		names, _, err := l.querier.LabelNames(ctx, hints, ms...)
 		return names, err
 	})
@@ -140,7 +141,7 @@ func labelValues(name string) handler {
 		if !model.UTF8Validation.IsValidLabelName(name) {
 			return nil, apiError{http.StatusBadRequest, "bad_data", fmt.Errorf("invalid label name: %q", name)}
 		}
-		return a.labelStrings(q, r, func(l *listRequest, hints *storage.LabelHints, ms []*labels.Matcher) ([]string, error) {
+		return a.labelStrings(q, r, name, func(l *listRequest, hints *storage.LabelHints, ms []*labels.Matcher) ([]string, error) {
 			values, _, err := l.querier.LabelValues(ctx, name, hints, ms...)
 			return values, err
 		})
@@ -149,10 +150,10 @@ func labelValues(name string) handler {
 
 // labelStrings responds with the union of the label names or values that the lookup callback
 // returns. The callback is called once per selector, or once if there are no selectors.
-func (a *API) labelStrings(q *query, r *http.Request,
+func (a *API) labelStrings(q *query, r *http.Request, label string,
 	lookup func(l *listRequest, hints *storage.LabelHints, ms []*labels.Matcher) ([]string, error),
 ) (*response, error) {
-	l, err := a.newListRequest(q, r)
+	l, err := a.newListRequest(q, r, label)
 	if err != nil {
 		return nil, err
 	}
@@ -179,7 +180,8 @@ type listRequest struct {
 	querier    storage.Querier
 }
 
-func (a *API) newListRequest(q *query, r *http.Request) (*listRequest, error) {
+// newListRequest parses a lookup. The label argument is the label whose values are listed, or "".
+func (a *API) newListRequest(q *query, r *http.Request, label string) (*listRequest, error) {
 	start, end, err := parseAnyRange(r)
 	if err != nil {
 		return nil, err
@@ -192,7 +194,9 @@ func (a *API) newListRequest(q *query, r *http.Request) (*listRequest, error) {
 		return nil, err
 	}
 	for _, ms := range l.selectors {
-		q.noteSelector(ms)
+		if !metricuse.IsSearch(label, ms) {
+			q.noteSelector(ms)
+		}
 	}
 	if l.maxt < l.mint { // Prometheus accepts an end before the start here, and returns an empty result
 		l.querier = storage.NoopQuerier()

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	"github.com/prometheus/prometheus/storage"
 
+	"github.com/muster-metrics/muster/api/metricuse"
 	"github.com/muster-metrics/muster/api/remoteread"
 	"github.com/muster-metrics/muster/tsdb/budget"
 )
@@ -65,7 +66,9 @@ func (a *API) remoteRead(ctx context.Context, q *query, req *remoteread.Request)
 			f := apiErrorOf(err)
 			return nil, apiError{f.status, f.kind, fmt.Errorf("query %d: %w", i+1, err)}
 		}
-		q.noteSelector(matchers[i])
+		if !one.LabelsOnly || !metricuse.IsSearch("", matchers[i]) {
+			q.noteSelector(matchers[i])
+		}
 	}
 	out := remoteread.NewResponse(req, q.state.QuerySettings().Samples, q.account)
 	forMatchers := q.account.Charged()

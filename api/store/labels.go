@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/muster-metrics/muster/api/metricuse"
 	"github.com/muster-metrics/muster/proto/storepb"
 	"github.com/muster-metrics/muster/tsdb/budget"
 	"github.com/muster-metrics/muster/tsdb/exported"
@@ -47,8 +48,8 @@ func (w *stringSet) list() []string {
 }
 
 // forEachTenant calls f with a querier for every tenant whose external labels match. A tenant that
-// cannot be read yet produces a warning.
-func (s *Server) forEachTenant(ctx context.Context, mint, maxt int64, in []*storepb.LabelMatcher,
+// cannot be read yet produces a warning. The label argument is the label whose values are listed, or "".
+func (s *Server) forEachTenant(ctx context.Context, label string, mint, maxt int64, in []*storepb.LabelMatcher,
 	f func(v tenantView, q storage.ChunkQuerier, inner []*labels.Matcher) error,
 ) (warnings []string, err error) {
 	views, err := s.visibleTenants(ctx)
@@ -69,7 +70,7 @@ func (s *Server) forEachTenant(ctx context.Context, mint, maxt int64, in []*stor
 		if err := ctx.Err(); err != nil {
 			return nil, status.FromContextError(err).Err()
 		}
-		if len(inner) > 0 {
+		if len(inner) > 0 && !metricuse.IsSearch(label, inner) {
 			s.cfg.MetricUses.Note(v.key, inner)
 		}
 		q, err := v.querier(mint, maxt)
@@ -99,7 +100,7 @@ func (s *Server) LabelNames(ctx context.Context, req *storepb.LabelNamesRequest)
 	names := stringSet{limit: req.Limit}
 	account := s.openAccount(ctx)
 	defer account.Close()
-	warnings, err := s.forEachTenant(ctx, req.Start, req.End, req.Matchers, func(v tenantView, q storage.ChunkQuerier, inner []*labels.Matcher) error {
+	warnings, err := s.forEachTenant(ctx, "", req.Start, req.End, req.Matchers, func(v tenantView, q storage.ChunkQuerier, inner []*labels.Matcher) error {
 		as := exported.NamesOf(v.external)
 		stored, err := storedNames(ctx, q, as.Split(inner, ""))
 		if err != nil || len(stored) == 0 {
@@ -156,7 +157,7 @@ func (s *Server) LabelValues(ctx context.Context, req *storepb.LabelValuesReques
 	values := stringSet{limit: req.Limit}
 	account := s.openAccount(ctx)
 	defer account.Close()
-	warnings, err := s.forEachTenant(ctx, req.Start, req.End, req.Matchers, func(v tenantView, q storage.ChunkQuerier, inner []*labels.Matcher) error {
+	warnings, err := s.forEachTenant(ctx, req.Label, req.Start, req.End, req.Matchers, func(v tenantView, q storage.ChunkQuerier, inner []*labels.Matcher) error {
 		as := exported.NamesOf(v.external)
 		if v.external.Has(req.Label) {
 			found, err := anySeries(ctx, q, req, as.Split(inner, ""))

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/muster-metrics/muster/api/metricuse"
 	"github.com/muster-metrics/muster/proto/storepb"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/budget"
@@ -139,7 +140,9 @@ func (s *Server) openTenants(ctx context.Context, open *queriers, views []tenant
 		if len(inner) == 0 {
 			return nil, nil, status.Error(codes.InvalidArgument, "no matchers specified (excluding external labels)")
 		}
-		s.cfg.MetricUses.Note(v.key, inner)
+		if !req.skipChunks || !metricuse.IsSearch("", inner) {
+			s.cfg.MetricUses.Note(v.key, inner)
+		}
 		if req.mint > req.maxt || v.status().MinTime > req.maxt {
 			continue
 		}

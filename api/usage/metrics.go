@@ -57,7 +57,7 @@ type Metric struct {
 	// Rules counts the recording and alerting rules that read the metric, and RuleNames lists the first of them.
 	Rules     int      `json:"rules"`
 	RuleNames []string `json:"rule_names,omitempty"`
-	// UnusedSince is set if no rule reads the metric, and no query has since that time.
+	// UnusedSince is set if no rule reads the metric, and no query has since that time, at least MinUnused ago.
 	UnusedSince time.Time `json:"unused_since,omitzero"`
 	// Keep lists the keeps of series_retention that apply to its series. "default" stands for the tenant's retention.
 	Keep []string `json:"keep"`
@@ -129,13 +129,13 @@ func (r *Reporter) MetricsForTenant(ctx context.Context, st *state.State, t *clu
 func (r *Reporter) metricsOf(ctx context.Context, call fanout.Call[metricsQuery, metricsAnswer], st *state.State, t *clusterpb.Tenant, own bool) Metrics {
 	answers, missing := call.DoTogether(ctx, func(answering []string) metricsQuery { return metricsQuery{r.moment(answering), t.GetId(), own} })
 	out := Metrics{Time: r.cfg.Now().UTC().Truncate(time.Millisecond), Missing: missing, Partial: len(missing) > 0}
-	var uses metricuse.Record
+	var records []*metricuse.Record
 	isTracked := len(answers) >= len(st.Members())
 	sums := map[string]*metricSum{}
 	for _, a := range answers {
 		out.addSizes(sums, a.Body.Sizes)
 		out.Truncated = out.Truncated || a.Body.Truncated
-		uses.Merge(a.Body.Uses)
+		records = append(records, a.Body.Uses)
 		isTracked = isTracked && a.Body.Uses != nil
 	}
 	list := seriesretention.Compile(t)
@@ -148,10 +148,11 @@ func (r *Reporter) metricsOf(ctx context.Context, call fanout.Call[metricsQuery,
 	})
 	out.Truncated = out.Truncated || len(out.Metrics) > maxReportedMetrics
 	out.Metrics = out.Metrics[:min(len(out.Metrics), maxReportedMetrics)]
+	uses := metricuse.Combine(records)
 	if isTracked && uses.SinceMs <= out.Time.UnixMilli() {
 		out.TrackedSince = time.UnixMilli(uses.SinceMs).UTC()
 	}
-	out.addUses(ctx, &uses, st.RuleFiles(t.GetId()))
+	out.addUses(ctx, uses, st.RuleFiles(t.GetId()))
 	return out
 }
 

@@ -41,9 +41,25 @@ func (o *Metrics) addUses(ctx context.Context, uses *metricuse.Record, files []*
 	o.LastUnnamedQuery = dateOf(uses.Unnamed)
 	for name, m := range byName {
 		m.LastQuery = dateOf(last[name])
-		since := max(o.TrackedSince.UnixMilli(), last[name].EndMs())
-		if m.Rules == 0 && !o.TrackedSince.IsZero() && since <= o.Time.UnixMilli() {
-			m.UnusedSince = time.UnixMilli(since).UTC()
+	}
+	o.MarkUnused(MinUnused)
+}
+
+// MinUnused is the tracked time without a query after which a report calls a metric unused. Many metrics are read only
+// during working hours, or by a daily job.
+const MinUnused = 24 * time.Hour
+
+// MarkUnused sets UnusedSince for the metrics that are known to be unused for the given time, and clears it for all others.
+func (o *Metrics) MarkUnused(length time.Duration) {
+	for i := range o.Metrics {
+		m := &o.Metrics[i]
+		since := o.TrackedSince
+		if day, err := time.Parse(time.DateOnly, m.LastQuery); err == nil && day.AddDate(0, 0, 1).After(since) {
+			since = day.AddDate(0, 0, 1)
+		}
+		m.UnusedSince = time.Time{}
+		if m.Rules == 0 && !o.TrackedSince.IsZero() && o.Time.Sub(since) >= length {
+			m.UnusedSince = since
 		}
 	}
 }

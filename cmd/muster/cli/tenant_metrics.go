@@ -31,9 +31,13 @@ func tenantMetrics(std stdio) *cli.Command {
 				return err
 			}
 			total := bytesPerDay(report.Metrics)
+			report.MarkUnused(usage.MinUnused) // release 0.8.0 marks metrics without a minimum
 			if c.IsSet("unused") {
 				if err := keepUnused(&report, c.Duration("unused")); err != nil {
 					return err
+				}
+				if length := c.Duration("unused"); length < usage.MinUnused {
+					warn(c, fmt.Sprintf("--unused %s is less than a day, so the list may have metrics that are read daily: use a time such as 30d before you drop any", model.Duration(length)))
 				}
 			}
 			if wantsJSON(c) {
@@ -82,7 +86,8 @@ func keepUnused(report *usage.Metrics, length time.Duration) error {
 			Next: "give a shorter time, or omit --unused",
 		}
 	}
-	report.Metrics = slices.DeleteFunc(report.Metrics, func(m usage.Metric) bool { return m.UnusedSince.IsZero() || m.UnusedSince.After(since) })
+	report.MarkUnused(length)
+	report.Metrics = slices.DeleteFunc(report.Metrics, func(m usage.Metric) bool { return m.UnusedSince.IsZero() })
 	return nil
 }
 
@@ -124,10 +129,13 @@ func (s stdio) metricCosts(report usage.Metrics, total int64, limit int) {
 		return
 	}
 	s.notef("One replica of all metrics takes %s per day, measured from %s to %s.\n", size(total), report.Start.Format(time.RFC3339), report.End.Format(time.RFC3339))
-	if report.TrackedSince.IsZero() {
+	switch since := report.TrackedSince; {
+	case since.IsZero():
 		s.notef("Some queries may be missing: %s.\n", untrackedReason(&report))
-	} else {
-		s.notef("All members have tracked queries since %s.\n", report.TrackedSince.Format(time.RFC3339))
+	case report.Time.Sub(since) < usage.MinUnused:
+		s.notef("All members have tracked queries since %s, which is less than a day: a metric without a query may still be in use.\n", since.Format(time.RFC3339))
+	default:
+		s.notef("All members have tracked queries since %s.\n", since.Format(time.RFC3339))
 	}
 	if report.LastUnnamedQuery != "" || report.UnnamedRules > 0 {
 		s.notef("Selectors without a metric name may read any metric (last query: %s; %s).\n", dash(report.LastUnnamedQuery), display.Plural(report.UnnamedRules, "rule"))

@@ -25,7 +25,8 @@ func TestBothConsolesSortMetricsAndDownloadResults(t *testing.T) {
 		b := browse(t, address)
 		b.until("the console has started", func() bool { return evaluate[bool](b, "Boolean(document.querySelector('main .card'))") })
 		b.goTo("metrics?tenant=default-tenant")
-		require.Regexp(t, "(?s)many.*unused since.*few", b.sees("metric-costs", "few"))
+		require.Regexp(t, "(?s)many.*none.*few", b.sees("metric-costs", "few"))
+		require.NotContains(t, b.texts("metric-costs"), "unused since", "less than a day has been tracked")
 		evaluate[bool](b, "document.querySelector('th button').click(), true")
 		b.until("the metrics are sorted by name", func() bool {
 			text := b.texts("metric-costs")

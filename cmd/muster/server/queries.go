@@ -115,6 +115,7 @@ func (n *Node) newUsage() {
 		Every: n.cfg.Timing.Interval(time.Second),
 		Log:   n.component("api"),
 	})
+	n.report.metricUses = n.metricUses
 	n.usage = usage.New(usage.Config{
 		MetricUses:  n.metricUses,
 		Self:        n.cfg.Name,

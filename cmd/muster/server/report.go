@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/api/history"
+	"github.com/muster-metrics/muster/api/metricuse"
 	"github.com/muster-metrics/muster/api/ports"
 	"github.com/muster-metrics/muster/api/reports"
 	"github.com/muster-metrics/muster/cluster/decommission"
@@ -31,6 +32,7 @@ import (
 // localReport provides this node's health report for heartbeats to the leader. On the leader it also
 // divides the tenants' cluster-wide rate limits among the nodes, as tokens that each allow one sample.
 type localReport struct {
+	metricUses  *metricuse.Tracker
 	state       func() *state.State
 	ready       *readiness
 	ports       *ports.Ports
@@ -171,8 +173,9 @@ func (r *localReport) reportLimits(out *clusterpb.Report) {
 }
 
 // DeclareGap implements cluster.GapDeclarer. It durably records that this node may be missing samples
-// in a time range, and discards the backfill progress made since the start of that range.
+// in a time range, discards the backfill progress made since the start of that range, and restarts the tracking of queries.
 func (r *localReport) DeclareGap(since, until time.Time) error {
+	r.metricUses.DeclareGap(until)
 	if err := r.watermarks.Reset(since); err != nil {
 		return err
 	}

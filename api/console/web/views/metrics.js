@@ -14,6 +14,9 @@ const mostRows = 200
 /** Each report reads the samples of a whole block, so it is seldom repeated. */
 const refreshMs = 600000
 
+/** A metric is unused only after this tracked time without a query. Nodes of release 0.8.0 have no such minimum. */
+const minUnusedMs = 86400000
+
 const text = (a, b) => (a < b ? -1 : a > b ? 1 : 0)
 
 const orders = {
@@ -21,7 +24,7 @@ const orders = {
   series: (a, b) => b.series - a.series,
   bytes: (a, b) => b.bytes_per_day - a.bytes_per_day,
   sample: (a, b) => b.bytes_per_sample - a.bytes_per_sample,
-  query: (a, b) => !a.unused_since - !b.unused_since || text(a.last_query ?? '', b.last_query ?? ''),
+  query: (a, b) => !a.isUnused - !b.isUnused || text(a.last_query ?? '', b.last_query ?? ''),
   rules: (a, b) => b.rules - a.rules,
 }
 
@@ -38,8 +41,10 @@ export function Metrics({ route }) {
 
 function Report({ of: r, tenant, match, sort }) {
   const sum = (metrics) => metrics.reduce((n, m) => n + m.bytes_per_day, 0)
-  const total = sum(r.metrics), unused = r.metrics.filter((m) => m.unused_since)
-  const found = r.metrics.filter((m) => m.name.toLowerCase().includes(match.toLowerCase())).sort(orders[sort])
+  const isDayOld = (time) => Date.parse(r.time) - Date.parse(time) >= minUnusedMs
+  const all = r.metrics.map((m) => ({ ...m, isUnused: isDayOld(m.unused_since) }))
+  const total = sum(all), unused = all.filter((m) => m.isUnused), isKnown = isDayOld(r.tracked_since)
+  const found = all.filter((m) => m.name.toLowerCase().includes(match.toLowerCase())).sort(orders[sort])
   const column = (by, title, kind) => html`<${Sortable} by=${by} now=${sort} onSort=${(next) => setQuery({ sort: next })} class=${kind}>${title}<//>`
   return html`
     <${Missing} nodes=${r.missing} partial=${r.partial} />
@@ -47,8 +52,8 @@ function Report({ of: r, tenant, match, sort }) {
     <section class="kpis">
       <${Figure} name="metrics" value=${count(r.metrics.length)} note=${r.truncated ? 'without the smallest' : 'until ' + dateTime(Date.parse(r.end))} />
       <${Figure} name="per day" value=${bytes(total)} note="one replica, without the index" />
-      <${Figure} name="unused" value=${r.tracked_since ? percent(sum(unused) / total) : 'unknown'}
-        note=${r.tracked_since ? 'of the bytes; tracked since ' + dateTime(Date.parse(r.tracked_since)) : 'some queries may be missing'} />
+      <${Figure} name="unused" value=${isKnown ? percent(sum(unused) / total) : 'unknown'}
+        note=${r.tracked_since ? (isKnown ? 'of the bytes' : 'needs a day') + '; tracked since ' + dateTime(Date.parse(r.tracked_since)) : 'some queries may be missing'} />
     </section>
     ${(r.last_unnamed_query || r.unnamed_rules > 0) && html`<${Notice}>Selectors without a metric name may read any metric (last query: ${r.last_unnamed_query ?? 'none'}; ${plural(r.unnamed_rules, 'rule')}).<//>`}
     <section class="card" data-test="metric-costs"><div class="scroll"><table class="folds">
@@ -59,7 +64,7 @@ function Report({ of: r, tenant, match, sort }) {
           <td class="num" data-name="Series">${exact(m.series)}</td>
           <td class="num" data-name="Bytes per day">${bytes(m.bytes_per_day)} <small class="soft">${percent(m.bytes_per_day / total)}</small></td>
           <td class="num" data-name="Per sample">${m.bytes_per_sample.toFixed(2)} B</td>
-          <td data-name="Last query">${m.last_query ?? (r.tracked_since ? 'none' : 'unknown')}${m.unused_since && html` <${Tag}>unused since ${m.unused_since.slice(0, 10)}<//>`}</td>
+          <td data-name="Last query">${m.last_query ?? (r.tracked_since ? 'none' : 'unknown')}${m.isUnused && html` <${Tag}>unused since ${m.unused_since.slice(0, 10)}<//>`}</td>
           <td class="num" data-name="Rules" title=${m.rule_names?.join(', ')}>${exact(m.rules)}</td>
           <td data-name="Kept for">${m.keep.join(', ')}</td>
         </tr>`)}</tbody></table></div></section>

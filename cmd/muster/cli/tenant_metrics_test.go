@@ -1,0 +1,46 @@
+package cli
+
+import (
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/api/usage"
+)
+
+// The mock marks its metric like release 0.8.0, which has no minimum of a day.
+func TestOnlyAnExplicitTimeCallsAMetricUnusedInLessThanADay(t *testing.T) {
+	token := filepath.Join(t.TempDir(), "token")
+	require.NoError(t, os.WriteFile(token, []byte("MUSTERT1.secret"), 0o600))
+	metrics := func(tracked time.Duration, args ...string) (out, msg string) {
+		now := time.Date(2027, 1, 10, 12, 0, 0, 0, time.UTC)
+		since := now.Add(-tracked)
+		report := usage.Metrics{Time: now, Start: since, End: now, TrackedSince: since, Metrics: []usage.Metric{{Name: "idle", UnusedSince: since}}}
+		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode(report) }))
+		defer node.Close()
+		var stdout, stderr strings.Builder
+		argv := append([]string{"muster", "tenant", "metrics", "a", "--server", node.URL, "--token-file", token}, args...)
+		require.Zero(t, Run(t.Context(), argv, &stdout, &stderr), stderr.String())
+		return stdout.String(), stderr.String()
+	}
+	out, _ := metrics(9*time.Minute, "-o", "json")
+	require.NotContains(t, out, "unused_since")
+	_, msg := metrics(9 * time.Minute)
+	require.Contains(t, msg, "a metric without a query may still be in use")
+	out, msg = metrics(9*time.Minute, "--unused", "5m")
+	require.Contains(t, out, "idle")
+	require.Contains(t, msg, "warning: --unused 5m is less than a day")
+
+	out, _ = metrics(24*time.Hour, "-o", "json")
+	require.Contains(t, out, "unused_since")
+	out, msg = metrics(24*time.Hour, "--unused", "1d")
+	require.Contains(t, out, "idle")
+	require.NotContains(t, msg, "less than a day")
+}
