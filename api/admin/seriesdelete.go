@@ -90,7 +90,7 @@ func (a *seriesAPI) deleteSeries(status int) http.Handler {
 			a.fail(w, r, withRequest(err, id))
 			return
 		}
-		out := DeletedSeries{Outcome: outcomeOf(answer), Warnings: a.guessWarnings(c, selectors)}
+		out := DeletedSeries{Outcome: outcomeOf(answer), Warnings: append(boundWarnings(r.URL.Query()), a.guessWarnings(c, selectors)...)}
 		if len(a.node.State().RuleFiles(c.GetTenant())) > 0 {
 			out.Warnings = append(out.Warnings, "the tenant has rules: samples that they recorded from these series stay, including ALERTS, unless a selector matches them too")
 		}

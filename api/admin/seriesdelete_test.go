@@ -156,3 +156,13 @@ func (d *document) seriesDeletions(b *testNode) {
 	d.call(b, "POST", pattern+"/{deletion}/undo", fmt.Sprint(at, "/", pending.ID, "/undo"), "", 200)
 	d.call(b, "POST", pattern+"/{deletion}/forget", fmt.Sprint(at, "/", final.ID, "/forget?force=true"), "", 200)
 }
+
+func TestADeletionWarnsOfADateWithoutSeparators(t *testing.T) {
+	withTenantA(t, func(t *testing.T, b *testNode) {
+		preview := func(start string) string {
+			return b.call("POST", deleteSeriesOfA+"?match[]=m&dry_run=true&start="+start, "", 200).text
+		}
+		require.Contains(t, preview("20261201"), "start 20261201 is read as Unix time in seconds")
+		require.NotContains(t, preview("900000000"), "Unix time")
+	})
+}

@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 
 	"github.com/muster-metrics/muster/api/querylimit"
+	"github.com/muster-metrics/muster/api/usertext"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/tsdb/budget"
@@ -101,6 +102,17 @@ func parseBound(q url.Values, name string, absent int64) (int64, error) {
 		return 0, bad(name, "%s %q: want a time such as 2026-12-20T10:00:00Z, or Unix time in seconds", name, shorten(text))
 	}
 	return t.UnixMilli(), nil
+}
+
+// boundWarnings returns a warning for a start or end that is probably a date without separators.
+func boundWarnings(q url.Values) []string {
+	var w warnings
+	for _, name := range []string{"start", "end"} {
+		if text := q.Get(name); usertext.CheckUnixTime(text, time.Now()) != nil {
+			w.addf("%s %s is read as Unix time in seconds: for a date, write a time such as 2026-12-20T10:00:00Z", name, shorten(text))
+		}
+	}
+	return w.lines
 }
 
 func parseSelectors(texts []string) (all [][]*labels.Matcher, err error) {

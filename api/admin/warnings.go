@@ -4,11 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
-	"time"
 
 	"github.com/muster-metrics/muster/api/usertext"
 	"github.com/muster-metrics/muster/cluster/state"
@@ -43,6 +40,9 @@ func (a *api) tenantWarnings(next *state.State, id string, o Tenant) []string {
 	w, t := warnings{subject: "tenant " + id + ": "}, next.Tenant(id)
 	config := next.TenantConfig(t)
 	a.checkSpec(&w, o.specObject, config)
+	for i, rule := range o.SeriesRetention {
+		w.checkDuration(state.RetentionRuleField(i)+".keep", rule.Keep, usertext.Long)
+	}
 	if o.Rules != nil && o.Rules.Alertmanager != nil {
 		a.checkAlertmanager(&w, next, id)
 	}
@@ -106,6 +106,9 @@ func (a *api) settingsWarnings(st, next *state.State, o settingsObject) []string
 	if o.TenantLabel != nil && *o.TenantLabel == "" || o.ReplicaLabel != nil && *o.ReplicaLabel == "" {
 		w.addf("an empty tenant_label or replica_label is ignored: both are fixed when the cluster is created")
 	}
+	w.checkDuration("dead_after", o.DeadAfter, usertext.Short)
+	w.checkDuration("deletion_delay", o.DeletionDelay, usertext.AnyLength)
+	w.checkDuration("query_timeout", o.QueryTimeout, usertext.Short)
 	if o.TenantDefaults != nil {
 		w.subject = "tenant_defaults."
 		a.checkSpec(&w, *o.TenantDefaults, next.TenantConfig(nil))
@@ -158,8 +161,13 @@ func (a *api) restoreWarnings(snapshot *state.State, changes []state.ObjectDiffe
 // checkSpec checks the fields that a tenant and tenant_defaults share. The config argument holds
 // the effective values after the change.
 func (a *api) checkSpec(w *warnings, o specObject, config state.TenantConfig) {
-	w.checkMinutes("retention", o.Retention)
-	w.checkMinutes("bucket_retention", o.BucketRetention)
+	w.checkDuration("retention", o.Retention, usertext.Long)
+	w.checkDuration("bucket_retention", o.BucketRetention, usertext.Long)
+	w.checkDuration("out_of_order_window", o.OutOfOrderWindow, usertext.AnyLength)
+	w.checkDuration("future_window", o.FutureWindow, usertext.Short)
+	if o.Rules != nil {
+		w.checkDuration("rules.max_sample_wait", o.Rules.MaxSampleWait, usertext.Short)
+	}
 	if o.BucketRetention != nil && lacksBucket(a.node.Health()) {
 		kept := ""
 		if config.ConfiguredRetention > 0 {
@@ -177,6 +185,7 @@ func (a *api) checkSpec(w *warnings, o specObject, config state.TenantConfig) {
 		w.addf("limits.request_bytes has no effect above --max-request-bytes, which is %d on %s", most, a.cfg.Name)
 	}
 	if o.HA != nil {
+		w.checkDuration("ha.failover", o.HA.Failover, usertext.Short)
 		w.checkNames("ha.cluster_labels", o.HA.ClusterLabels)
 	}
 	if o.OTLP != nil && o.OTLP.Promote != nil {
@@ -191,20 +200,14 @@ func (a *api) checkSpec(w *warnings, o specObject, config state.TenantConfig) {
 	}
 }
 
-var onlyMinutes = regexp.MustCompile(`^[0-9._\s]+m\s*$`)
-
-// checkMinutes points out a retention that is written in minutes or is shorter than an hour,
-// because users take m for months.
-func (w *warnings) checkMinutes(field string, text *duration) {
+// checkDuration points out a duration in which the unit m was probably meant as months.
+func (w *warnings) checkDuration(field string, text *duration, scale usertext.Scale) {
 	if text == nil {
 		return
 	}
-	d, _ := usertext.Duration(string(*text)) // the request has been validated
-	if d < time.Minute || d >= time.Hour && !onlyMinutes.MatchString(string(*text)) {
-		return
+	if err := usertext.CheckDuration(string(*text), scale); err != nil {
+		w.addf("%s %v", field, err)
 	}
-	n := strconv.FormatFloat(d.Minutes(), 'g', 6, 64)
-	w.addf("%s %sm is in minutes, not months; for months, write %.0fd", field, n, d.Minutes()*30)
 }
 
 // checkNames points out the word default in a list of names, because users expect it to reset the

@@ -29,6 +29,8 @@ func TestFieldsWithoutTheIntendedEffectGetAWarning(t *testing.T) {
 			`{"retention":"6m"}`:              "retention 6m is in minutes, not months; for months, write 180d",
 			`{"retention":"60m"}`:             "retention 60m is in minutes",
 			`{"bucket_retention":"18m"}`:      "bucket_retention 18m is in minutes",
+			`{"retention":"2y6m"}`:            "retention 2y6m ends in minutes, not months; for months, write 910d",
+			`{"out_of_order_window":"12m"}`:   "out_of_order_window 12m is in minutes",
 			`{"bucket_retention":"2y"}`:       "no node has a bucket, so samples are deleted after the retention of 15d",
 			`{"out_of_order_window":"1m"}`:    "out_of_order_window 1m has the effect of the minimum, 10m",
 			`{"limits":{"burst_samples":10}}`: "burst_samples has no effect",
@@ -45,6 +47,10 @@ func TestFieldsWithoutTheIntendedEffectGetAWarning(t *testing.T) {
 			check("/tenants/a", spec, want)
 		}
 		check("/tenants/a", `{"ha":{"enabled":false,"failover":"1m"}}`, "no effect while ha.enabled is false")
+		check("/settings", `{"deletion_delay":"6m"}`, "deletion_delay 6m is in minutes")
+		check("/settings", `{"deletion_delay":"1d","dead_after":"12m"}`, "")
+		check("/tenants/a", `{"retention":"5y","series_retention":[{"keep":"2y6m"}]}`, "series_retention[0].keep 2y6m ends in minutes")
+		require.NotContains(t, b.call("PUT", "/tenants/a", `{"retention":"5y","series_retention":[{"keep":"910d"}]}`, 200).text, "months")
 		check("/tenants/a", `{"shards":65536}`, "shards 65536 has the effect of")
 		check("/tenants/new", `{"ring":"gold"}`, `tenant new: ring "gold" is ignored`)
 		check("/tenants/a", `{"ring":"default","shards":"all","ha":{"enabled":false}}`, "")

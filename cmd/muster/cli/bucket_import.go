@@ -15,6 +15,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/usertext"
 	"github.com/muster-metrics/muster/cmd/muster/export"
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/overlap"
@@ -35,7 +36,7 @@ func bucketCommand(std stdio) *cli.Command {
 			&cli.BoolFlag{Name: "split", Usage: "import each series into the tenant in its split_tenant_label, and remove that label unless keep_split_label is set, as writes do"},
 			&cli.StringSliceFlag{Name: "label", KeepSpace: true, Usage: "add NAME=VALUE to series without that label, like external_labels; NAME= omits a block's external label"},
 			&cli.StringFlag{Name: "source-tenant", Usage: "import only the blocks whose external tenant label has this value"},
-			&cli.StringFlag{Name: "start", Usage: "time of the first sample to import: " + timeForms, DefaultText: "the oldest sample"},
+			&cli.StringFlag{Name: "start", Usage: "time of the first sample to import: " + usertext.TimeForms, DefaultText: "the oldest sample"},
 			&cli.StringFlag{Name: "end", Usage: "time of the last sample to import", DefaultText: "the end of tomorrow in UTC"},
 			dryRunFlag(),
 			&cli.BoolFlag{Name: "no-wait", Usage: "return once the blocks are in the bucket"},

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/urfave/cli/v2"
 
+	"github.com/muster-metrics/muster/api/usertext"
 	"github.com/muster-metrics/muster/ship"
 )
 
@@ -59,9 +60,9 @@ func importRange(c *cli.Context) ([2]int64, error) {
 		if !c.IsSet(name) {
 			continue
 		}
-		at, err := parseTime(c.String(name), now)
+		at, err := timeFlag(c, name, now, usertext.AnyLength)
 		if err != nil {
-			return times, usageError(fmt.Errorf("--%s %w", name, err))
+			return times, usageError(err)
 		}
 		times[i] = at.UnixMilli()
 	}

@@ -121,10 +121,10 @@ GLOBAL OPTIONS:
 
 // prepare overrides two urfave/cli defaults for every command: the "help" subcommand, which would
 // shadow an argument named "help", and printing usage errors to stdout. It also adds
-// the warnings about ignored flags.
+// the warnings about flags.
 func prepare(commands []*cli.Command) {
 	for _, c := range commands {
-		c.HideHelpCommand, c.OnUsageError, c.Before = true, onUsageError, warnOfIgnoredFlags
+		c.HideHelpCommand, c.OnUsageError, c.Before = true, onUsageError, warnOfFlags
 		c.CustomHelpTemplate = cli.SubcommandHelpTemplate + globalFlagsHint
 		prepare(c.Subcommands)
 	}

@@ -6,10 +6,12 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/usertext"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -108,9 +110,22 @@ func clusterEvents(std stdio) *cli.Command {
 		Action: func(c *cli.Context) error {
 			r := getRequest("/api/v1/cluster/events")
 			r.query = queryOf(c, "since")
+			if at, ok := sinceTime(c); ok {
+				r.query.Set("since", at.UTC().Format(time.RFC3339Nano))
+			}
 			return sendAndPrint(c, std, r, std.events)
 		},
 	}
+}
+
+// sinceTime returns the value of --since if it is a plausible time. The node parses durations, and refuses all other text.
+func sinceTime(c *cli.Context) (_ time.Time, ok bool) {
+	text, now := c.String("since"), time.Now()
+	if _, err := usertext.Duration(text); err == nil || usertext.CheckUnixTime(text, now) != nil {
+		return time.Time{}, false
+	}
+	at, err := timeFlag(c, "since", now, usertext.Short)
+	return at, err == nil
 }
 
 func (s stdio) events(a struct{ Events []admin.Event }) {

@@ -70,10 +70,11 @@ func warnOfRepeatedKey(c *cli.Context, key string) {
 	warn(c, key+" was given more than once: only the last value is used")
 }
 
-// warnOfIgnoredFlags runs before each command. The server logs the warnings instead.
-func warnOfIgnoredFlags(c *cli.Context) error {
+// warnOfFlags warns of ignored flags and suspect durations before each command. The server logs the warnings instead.
+func warnOfFlags(c *cli.Context) error {
 	if path := typedFlagsOf(c).path; path != "muster server" && strings.HasSuffix(path, " "+c.Command.Name) {
 		warn(c, ignoredFlags(c)...)
+		warn(c, durationWarnings(c)...)
 	}
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/urfave/cli/v2"
 
+	"github.com/muster-metrics/muster/api/usertext"
 	"github.com/muster-metrics/muster/cmd/muster/server"
 )
 
@@ -121,12 +122,12 @@ func TestTimesAsPeopleTypeThem(t *testing.T) {
 		"1766188800.5": time.UnixMilli(1766188800500), "2026-12-20 10:00": time.Date(2026, 12, 20, 10, 0, 0, 0, time.Local),
 		"2026-12-20": time.Date(2026, 12, 20, 0, 0, 0, 0, time.Local), "2026-12-20T10:00:00+01:00": time.Date(2026, 12, 20, 9, 0, 0, 0, time.UTC),
 	} {
-		got, err := parseTime(text, now)
+		got, err := usertext.Time(text, now)
 		require.NoError(t, err, text)
 		require.True(t, want.Equal(got), "%s is %v, want %v", text, got, want)
 	}
 	for _, text := range []string{"", "now+", "now-", "later", "-5", "NaN"} {
-		_, err := parseTime(text, now)
+		_, err := usertext.Time(text, now)
 		require.Error(t, err, "%q", text)
 	}
 }

@@ -3,12 +3,9 @@ package cli
 import (
 	"encoding/json"
 	"errors"
-	"fmt"
-	"math"
 	"net/http"
 	"net/url"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -30,7 +27,7 @@ func queryCommand(std stdio) *cli.Command {
 			&cli.StringFlag{Name: "tenant", Aliases: []string{"t"}, Usage: "tenant to query"},
 			&cli.BoolFlag{Name: "all-tenants", Usage: "query all tenants; series get the tenant label"},
 			&cli.BoolFlag{Name: "partial", Usage: "accept an incomplete result, with a warning"},
-			&cli.StringFlag{Name: "time", Usage: "time of an instant query: " + timeForms, DefaultText: "now"},
+			&cli.StringFlag{Name: "time", Usage: "time of an instant query: " + usertext.TimeForms, DefaultText: "now"},
 			&cli.StringFlag{Name: "start", Usage: "start of a range query"},
 			&cli.StringFlag{Name: "end", Usage: "end of a range query", DefaultText: "now"},
 			&cli.StringFlag{Name: "step", Usage: "step of a range query", Value: "1m"},
@@ -150,13 +147,12 @@ func queryRequest(c *cli.Context, expr string) (request, error) {
 	}
 	now := time.Now()
 	for _, name := range times {
-		text := c.String(name)
-		if text == "" {
-			text = "now"
-		}
-		at, err := parseTime(text, now)
-		if err != nil {
-			return request{}, fmt.Errorf("--%s %w", name, err)
+		at := now
+		if c.String(name) != "" {
+			var err error
+			if at, err = timeFlag(c, name, now, usertext.Short); err != nil {
+				return request{}, err
+			}
 		}
 		q.Set(name, at.UTC().Format(time.RFC3339Nano))
 	}
@@ -207,32 +203,4 @@ func (s stdio) samples(raw []byte, header http.Header, asCSV bool) error {
 		s.printf("%v\n", pair[1])
 		return nil
 	}
-}
-
-// timeForms lists the time formats that --time, --start and --end accept.
-const timeForms = "now, now-1h, 2026-12-20T10:00:00Z, 2026-12-20 10:00 (local time), or Unix time in seconds or milliseconds"
-
-// parseTime parses a time in any of the formats listed in timeForms.
-func parseTime(text string, now time.Time) (time.Time, error) {
-	text = strings.TrimSpace(text)
-	if rest, ok := strings.CutPrefix(text, "now"); ok {
-		if rest == "" {
-			return now, nil
-		}
-		if d, err := usertext.Duration(rest[1:]); err == nil && rest[0] == '-' {
-			return now.Add(-d), nil
-		}
-	}
-	if n, err := strconv.ParseFloat(text, 64); err == nil && n >= 0 && n < 1e15 {
-		if n >= 1e11 { // assume milliseconds: 1e11 is the year 5138 in seconds, but 1973 in milliseconds
-			n /= 1000
-		}
-		return time.UnixMilli(int64(math.Round(n * 1000))), nil
-	}
-	for _, form := range []string{time.RFC3339Nano, "2006-01-02 15:04:05Z07:00", "2006-01-02T15:04:05", "2006-01-02 15:04:05", "2006-01-02T15:04", "2006-01-02 15:04", time.DateOnly} {
-		if t, err := time.ParseInLocation(form, text, time.Local); err == nil {
-			return t, nil
-		}
-	}
-	return time.Time{}, fmt.Errorf("%q: want %s", text, timeForms)
 }

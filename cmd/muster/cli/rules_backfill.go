@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/rules"
+	"github.com/muster-metrics/muster/api/usertext"
 	"github.com/muster-metrics/muster/cmd/muster/backfill"
 	"github.com/muster-metrics/muster/ship"
 )
@@ -24,7 +25,7 @@ func rulesBackfill(std stdio) *cli.Command {
 			"are compared with their expressions, but not replaced. Times that the cluster will still evaluate are left out.",
 		Flags: []cli.Flag{
 			rulesTenantFlag(),
-			&cli.StringFlag{Name: "start", Usage: "time of the first result; required: " + timeForms},
+			&cli.StringFlag{Name: "start", Usage: "time of the first result; required: " + usertext.TimeForms},
 			&cli.StringFlag{Name: "end", Usage: "time of the last result", DefaultText: "now"},
 			&cli.StringSliceFlag{Name: "rule", Usage: "names of the recording rules to compute", DefaultText: "all"},
 			dryRunFlag(),

@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -25,7 +24,7 @@ func seriesDelete(std stdio) *cli.Command {
 			`   muster series delete --tenant team-a '{url=~".*password=.*"}' --dry-run`,
 		Flags: []cli.Flag{
 			seriesTenantFlag(),
-			&cli.StringFlag{Name: "start", Usage: "time of the first sample to delete: " + timeForms, DefaultText: "the oldest sample"},
+			&cli.StringFlag{Name: "start", Usage: "time of the first sample to delete: " + usertext.TimeForms, DefaultText: "the oldest sample"},
 			&cli.StringFlag{Name: "end", Usage: "time of the last sample to delete, at most now", DefaultText: "now"},
 			&cli.BoolFlag{Name: "now", Usage: "start erasing immediately; the deletion cannot be undone"},
 			&cli.BoolFlag{Name: "dry-run", Usage: "count the matching series of each metric, and delete nothing"},
@@ -46,9 +45,6 @@ func seriesDelete(std stdio) *cli.Command {
 	}
 }
 
-// minUnixYear separates Unix times from numbers such as 2026 and 20261220, which would mean 1970.
-const minUnixYear = 1990
-
 // deletionForm returns the parameters of a deletion. It refuses ambiguous input that other commands
 // accept, because it could delete more than was meant.
 func deletionForm(c *cli.Context) (url.Values, error) {
@@ -68,15 +64,14 @@ func deletionForm(c *cli.Context) (url.Values, error) {
 		if !c.IsSet(name) {
 			continue
 		}
-		at, err := parseTime(c.String(name), now)
-		if err != nil {
+		if err := usertext.CheckUnixTime(c.String(name), now); err != nil {
 			return nil, fmt.Errorf("--%s %w", name, err)
 		}
-		text := at.UTC().Format(time.RFC3339Nano)
-		if n, _ := strconv.ParseFloat(c.String(name), 64); n > 0 && (at.Year() < minUnixYear || at.Year() > now.Year()+1) {
-			return nil, fmt.Errorf("--%s %s is the Unix time %s: write a date such as 2026-12-20", name, c.String(name), text)
+		at, err := timeFlag(c, name, now, usertext.AnyLength)
+		if err != nil {
+			return nil, err
 		}
-		form.Set(name, text)
+		form.Set(name, at.UTC().Format(time.RFC3339Nano))
 	}
 	return form, nil
 }

@@ -49,6 +49,9 @@ func runServer(c *cli.Context, std stdio) (err error) {
 	for _, line := range slices.Concat(ignoredFlags(c), cfg.Tracing.Warnings(), bucket.ConfigWarnings(cfg.Bucket)) {
 		cfg.Log.Warn("part of the configuration is ignored", "reason", line)
 	}
+	for _, line := range durationWarnings(c) {
+		cfg.Log.Warn("a duration may be misread", "reason", line)
+	}
 	if err := usertext.CheckPasted(cfg.Bucket); err != nil {
 		cfg.Log.Warn("the bucket configuration may be misread", "source", cfg.BucketSource, "err", err)
 	}

@@ -12,10 +12,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/urfave/cli/v2"
 
+	"github.com/muster-metrics/muster/api/usertext"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cmd/muster/display"
 	"github.com/muster-metrics/muster/cmd/muster/export"
@@ -30,7 +30,7 @@ func tenantExport(std stdio) *cli.Command {
 			"tenant has gained since. With a tenant's token, --server is a node's --remote-write.address.",
 		Flags: []cli.Flag{
 			&cli.StringSliceFlag{Name: "match", Usage: "export only the series that match this selector; repeat the flag for each further selector"},
-			&cli.StringFlag{Name: "start", Usage: "time of the first sample: " + timeForms, DefaultText: "the oldest sample since 1970"},
+			&cli.StringFlag{Name: "start", Usage: "time of the first sample: " + usertext.TimeForms, DefaultText: "the oldest sample since 1970"},
 			&cli.StringFlag{Name: "end", Usage: "time of the last sample", DefaultText: "the newest sample"},
 			&cli.BoolFlag{Name: "skip-incomplete", Usage: "export what is available of incomplete time ranges, and list them, instead of failing"},
 			&cli.StringFlag{Name: "max-block-duration", Usage: "end a block at each multiple of this duration, such as 24h for Mimir; later runs keep it", DefaultText: "blocks of up to 14d"},
@@ -102,11 +102,11 @@ func exportOptions(c *cli.Context, std stdio, id, dir string) (export.Options, e
 		o.EndMs = max(o.NowMs, o.StartMs) + maxFutureMs
 	}
 	if c.IsSet("max-block-duration") {
-		length, err := model.ParseDuration(c.String("max-block-duration"))
-		if err != nil || time.Duration(length) < time.Hour {
+		length, err := usertext.Duration(c.String("max-block-duration"))
+		if err != nil || length < time.Hour {
 			return o, usageError(fmt.Errorf("--max-block-duration %q is not a duration of at least 1h, such as 24h", c.String("max-block-duration")))
 		}
-		o.MaxBlockMs = time.Duration(length).Milliseconds()
+		o.MaxBlockMs = length.Milliseconds()
 	}
 	if c.IsSet("compare") && (c.String("compare") == id || c.String("compare") == "") {
 		return o, usageError(errors.New("--compare must name another tenant, such as the tenant that has imported the directory"))
