@@ -27,7 +27,7 @@ const introduction = generatedNote + `
 
 Flags can appear anywhere on the command line. A flag whose value is a list takes comma-separated values and can be repeated. For any other repeated flag, the last value is used, with a warning. The flags of ` + "`muster server`" + ` configure one node. Cluster-wide options are [settings](settings.md).
 
-Values have the same format everywhere. A duration needs a unit: ` + "`30s`, `1h30m`, `15d`, `2w` or `1y`" + `. A size is ` + "`32MiB`, `32Mi`, `32MB` or `33554432`" + `. A number may be ` + "`10000`, `10_000` or `10k`" + `, and leading zeros are ignored.
+Values have the same format everywhere. A duration needs a unit: ` + "`30s`, `1h30m`, `15d`, `2w` or `1y`" + "; `m` is minutes. A size is " + "`32MiB`, `32Mi`, `32MB` or `33554432`" + `. A number may be ` + "`10000`, `10_000` or `10k`" + `, and leading zeros are ignored.
 `
 
 func main() {
