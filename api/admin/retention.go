@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"net/http"
+	"slices"
 
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -192,7 +193,7 @@ func (a *api) putAnswer(r *http.Request, cmd *clusterpb.Command, tenant string, 
 	if next, result := st.Apply(st.Revision()+1, &clusterpb.Command{Change: cmd.GetChange(), TimeMs: now}); result.Refusal == nil {
 		var ofList []string
 		answer.SeriesRetention, ofList = a.seriesRetentionEffect(r, st, next, tenant, now)
-		answer.Warnings = append(warn(st, next), ofList...)
+		answer.Warnings = slices.Concat(warn(st, next), a.movedSeriesWarnings(st, next, tenant), ofList)
 		if st.Supports(state.BucketRetention) {
 			answer.BucketOutcome = BucketOutcome{a.shorterBucketRetention(ctx, st, next, tenant, now), bucketRetentionNote(st, next, tenant)}
 		}

@@ -323,14 +323,13 @@ func (a *rulesAPI) ruleWarnings(st *state.State, cmd *clusterpb.Command) []strin
 		w.addf("rules are not evaluated while the tenant is suspended; `muster tenant set %s --state active` resumes it", id)
 	}
 	a.checkAlertmanager(&w, next, id)
-	for _, f := range cmd.GetPutRules().GetFiles() {
-		for _, text := range rules.SplitLabelWarnings(next, id, f) {
-			w.addf("%s", text)
-		}
+	files := cmd.GetPutRules().GetFiles()
+	for _, f := range files {
+		w.add(rules.SplitLabelWarnings(next, id, f))
 	}
-	for _, text := range seriesretention.Compile(next.Tenant(id)).ReachWarnings(cmd.GetPutRules().GetFiles()) {
-		w.addf("%s", text)
-	}
+	w.add(rules.LookbackWarnings(files))
+	w.add(seriesretention.Compile(next.Tenant(id)).ReachWarnings(files))
+	w.add(a.recordedSeriesWarnings(st, next, id, files))
 	return w.lines
 }
 

@@ -1,16 +1,11 @@
 package admin
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
 	"slices"
-	"strconv"
-	"time"
 
-	"github.com/prometheus/common/model"
-	"github.com/prometheus/prometheus/model/labels"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-metrics/muster/api/seriesretention"
@@ -74,10 +69,12 @@ func (a *api) retentionLimit(st *state.State, t *clusterpb.Tenant) (ms int64, fi
 	return config.EventualBucketRetention(), "bucket_retention"
 }
 
-// checkSeriesRetention refuses a changed list that depends on more than the control state can check.
+// checkSeriesRetention refuses a changed list that depends on more than the control state can check. It accepts the
+// list of undoCommand, whatever else has changed since that list was in force.
 func (a *api) checkSeriesRetention(put *clusterpb.PutTenant) error {
 	st, list := a.node.State(), put.GetSpec().GetSeriesRetention()
-	if proto.Equal(list, st.TenantWithData(put.GetId()).GetSpec().GetSeriesRetention()) {
+	old := st.TenantWithData(put.GetId())
+	if proto.Equal(list, old.GetSpec().GetSeriesRetention()) || proto.Equal(list, old.GetSeriesRetentionChange().GetFormer()) {
 		return nil
 	}
 	settings := st.Settings()
@@ -114,6 +111,14 @@ type RuleEffect struct {
 	Cutoff string `json:"cutoff"`
 	// Series counts the stored series whose first match is this rule. It is omitted if counting has failed.
 	Series *int64 `json:"series,omitempty"`
+	// Metrics counts the metric names of these series. Only a dry run sets it, BytesPerDay and Largest.
+	Metrics int `json:"metrics,omitempty"`
+	// BytesPerDay is the size of their recent samples, for one replica.
+	BytesPerDay int64 `json:"bytes_per_day,omitempty"`
+	// Largest is in descending order of bytes, and then of series.
+	Largest []RuleMetric `json:"largest_metrics,omitempty"`
+	// RecordingRules names the rules whose results may fall to this catch-all while other series are kept longer.
+	RecordingRules []string `json:"recording_rules,omitempty"`
 }
 
 // seriesRetentionEffect describes the list in next, with warnings. It returns nil if the request concerns only other fields.
@@ -137,13 +142,17 @@ func (a *api) seriesRetentionEffect(r *http.Request, st, next *state.State, id s
 	for i, rule := range retentionRulesOf(list) {
 		out.Rules = append(out.Rules, RuleEffect{RetentionRule: rule, Cutoff: state.TimeText(state.ExpiryCutoff(list.GetRules()[i].GetKeepMs(), now))})
 	}
-	compiled := seriesretention.Compile(is)
+	var stored seriesretention.SeriesCounts
 	if was != nil {
-		a.countByRule(r, &w, id, compiled, out)
+		stored = a.previewRules(r, &w, is, out)
 	}
-	for _, text := range compiled.ReachWarnings(next.RuleFiles(id)) {
-		w.addf("%s", text)
+	policy := seriesretention.NewPolicy(is, limit)
+	caught := policy.CaughtRules(next.RuleFiles(id), stored)
+	for i, c := range caught {
+		out.Rules[i].RecordingRules = slices.Concat(c.Certain, c.Possible)
 	}
+	w.add(policy.CaughtWarnings(caught))
+	w.add(seriesretention.Compile(is).ReachWarnings(next.RuleFiles(id)))
 	if was.GetSpec().GetSeriesRetention() == nil {
 		w.addf("`muster tenant apply` of releases up to 0.7.0 fails while any tenant has series_retention: upgrade the CLI wherever it runs")
 	}
@@ -151,40 +160,6 @@ func (a *api) seriesRetentionEffect(r *http.Request, st, next *state.State, id s
 		w.addf("%s; %s", shortenedText(change), undoText(id, change))
 	}
 	return out, w.lines
-}
-
-// dryRunCountTimeout limits the counting in a dry run. The CLI waits for two minutes.
-const dryRunCountTimeout = 90 * time.Second
-
-// countByRule counts the series of each rule. A failure only causes a warning, because a list must remain correctable.
-func (a *api) countByRule(r *http.Request, w *warnings, id string, list seriesretention.List, out *SeriesRetentionEffect) {
-	limit, err := a.timeoutOf(r)
-	if err != nil || a.cfg.CountSeries == nil {
-		return
-	}
-	limit /= 2 // the client must still be waiting when the change is proposed
-	if dry, _ := isDryRun(r); dry {
-		limit = dryRunCountTimeout
-	}
-	ctx, cancel := context.WithTimeout(r.Context(), limit)
-	defer cancel()
-	all := [][]*labels.Matcher{{labels.MustNewMatcher(labels.MatchNotEqual, model.MetricNameLabel, "")}}
-	ruleOf := func(ls labels.Labels) string { return strconv.Itoa(list.FirstMatch(ls)) }
-	counts, notes, err := a.cfg.CountSeries(ctx, id, all, state.DeletionStart, a.node.Time().UnixMilli(), ruleOf)
-	if err != nil {
-		w.addf("the series of series_retention could not be counted, so check its selectors with queries: %v", err)
-		return
-	}
-	for _, text := range notes {
-		w.addf("%s", text)
-	}
-	out.Unmatched = new(counts["-1"])
-	for i := range out.Rules {
-		out.Rules[i].Series = new(counts[strconv.Itoa(i)])
-		if *out.Rules[i].Series == 0 && len(counts) > 0 {
-			w.addf("%s applies to no series: check its selector and the earlier rules; a regular expression must match the whole value", state.RetentionRuleField(i))
-		}
-	}
 }
 
 func shortenedText(change *clusterpb.SeriesRetentionChange) string {

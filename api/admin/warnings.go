@@ -35,6 +35,12 @@ func (w *warnings) addf(format string, args ...any) {
 	w.lines = append(w.lines, w.subject+fmt.Sprintf(format, args...))
 }
 
+func (w *warnings) add(texts []string) {
+	for _, text := range texts {
+		w.addf("%s", text)
+	}
+}
+
 // tenantWarnings returns the warnings for a PUT of a tenant that leads to the state next.
 func (a *api) tenantWarnings(next *state.State, id string, o Tenant) []string {
 	w, t := warnings{subject: "tenant " + id + ": "}, next.Tenant(id)

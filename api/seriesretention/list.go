@@ -1,5 +1,6 @@
 // Package seriesretention parses the selectors of a tenant's series_retention, and finds the rules that apply to a series
-// or to the selectors of a recording or alerting rule. Package state turns the list into deletions.
+// or to the selectors of a recording or alerting rule. It also predicts which changes move series to a shorter rule, or
+// entry, of the list. Package state turns the list into deletions.
 package seriesretention
 
 import (

@@ -94,16 +94,21 @@ func (r *Reporter) localMetrics(ctx context.Context, q metricsQuery) (out metric
 	if t == nil { // the tenant is not in this node's control state yet
 		return out, nil
 	}
-	store, list := r.cfg.Store.Usage(), seriesretention.Compile(t)
-	p := newParts(st, r.cfg.Self, q.moment)
-	p.settle += 2 * store.WindowLength() // the replica must have held the slot for the whole measured window
-	out.Sizes, err = store.MetricSizes(ctx, keyOf(t), p.of(t).Slots, q.At, func(ls labels.Labels) int { return list.FirstMatch(ls) + 1 })
+	out.Sizes, err = r.metricSizes(ctx, st, t, q.moment, seriesretention.Compile(t))
 	all := out.Sizes.Metrics
 	slices.SortFunc(all, func(a, b census.MetricSize) int { return cmp.Compare(b.Bytes, a.Bytes) })
 	out.Sizes.Metrics = all[:min(len(all), maxReportedMetrics)]
 	out.Truncated = len(all) > maxReportedMetrics
 	out.Uses = r.cfg.MetricUses.Of(t)
 	return out, err
+}
+
+// metricSizes measures this member's part of a tenant. A series' class is 1 plus the index of its first match in the list.
+func (r *Reporter) metricSizes(ctx context.Context, st *state.State, t *clusterpb.Tenant, m moment, list seriesretention.List) (tsdb.MetricSizes, error) {
+	store := r.cfg.Store.Usage()
+	p := newParts(st, r.cfg.Self, m)
+	p.settle += 2 * store.WindowLength() // the replica must have held the slot for the whole measured window
+	return store.MetricSizes(ctx, keyOf(t), p.of(t).Slots, m.At, func(ls labels.Labels) int { return list.FirstMatch(ls) + 1 })
 }
 
 // Metrics handles GET /api/v1/tenants/{id}/metrics.

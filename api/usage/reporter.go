@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/metricuse"
 	"github.com/muster-metrics/muster/api/querylimit"
 	"github.com/muster-metrics/muster/cluster/fanout"
@@ -79,6 +80,7 @@ type Reporter struct {
 	// operators and for tenants respectively.
 	cardinality, ownCardinality fanout.Call[cardinalityQuery, *cardinality]
 	metrics, ownMetrics         fanout.Call[metricsQuery, metricsAnswer]
+	retention                   fanout.Call[retentionQuery, []admin.RuleSizes]
 }
 
 // New returns a Reporter and registers the handlers through which other members request this node's
@@ -99,6 +101,7 @@ func New(cfg Config) *Reporter {
 	r.ownCardinality = r.cardinality.Apart()
 	r.metrics = fanout.Handle(cfg.Members, "metrics", r.localMetrics).Within(cardinalityTimeout)
 	r.ownMetrics = r.metrics.Apart()
+	r.retention = fanout.Handle(cfg.Members, "retention sizes", r.localRetentionSizes).Within(cardinalityTimeout)
 	return r
 }
 

@@ -50,6 +50,9 @@ func (d Definition) QueryOffset() time.Duration {
 	return time.Duration(*d.Spec.QueryOffset)
 }
 
+// ExceedsLookback reports whether the group's newest result can be too old for an instant query.
+func (d Definition) ExceedsLookback() bool { return d.Interval() > lookback-d.QueryOffset() }
+
 // Definitions returns a tenant's groups, sorted by namespace and then in the order of their file.
 func (r *Ruler) Definitions(st *state.State, tenant string) (all []Definition) {
 	nodes := candidates(st, tenant)

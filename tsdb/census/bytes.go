@@ -24,6 +24,8 @@ type MetricSize struct {
 	Bytes int64
 	// Classes has a bit for each class of its series.
 	Classes uint64
+	// ClassBytes divides Bytes by class, up to the highest class that occurs. It is not sent to other members.
+	ClassBytes []int64 `json:"-"`
 }
 
 // Sizes holds the sizes of the metrics in a time range.
@@ -64,16 +66,20 @@ func (m *measurement) addMetric(ctx context.Context, q storage.ChunkQuerier, nam
 		if !counts {
 			continue
 		}
-		before := size.Samples
+		before := size
 		for m.chunks = all.At().Iterator(m.chunks); m.chunks.Next(); {
 			m.addChunk(&size, m.chunks.At())
 		}
 		if err := m.chunks.Err(); err != nil {
 			return err
 		}
-		if size.Samples > before {
+		if size.Samples > before.Samples {
 			size.Series++
 			size.Classes |= 1 << class
+			for len(size.ClassBytes) <= class {
+				size.ClassBytes = append(size.ClassBytes, 0)
+			}
+			size.ClassBytes[class] += size.Bytes - before.Bytes
 		}
 	}
 	if size.Series > 0 {

@@ -8,6 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/cmd/muster/display"
 )
 
 func retentionNowFlag() cli.Flag {
@@ -77,7 +78,7 @@ func (s stdio) bucketRetention(tenant string, o admin.BucketOutcome, dryRun bool
 	s.notef("  The deletion is delayed until %s.\n  `%s%s` undoes the change; repeating it with --now deletes immediately.\n", r.Until, command, r.From)
 }
 
-// seriesRetention prints each rule's cutoff and series. It prints nothing if effect is nil.
+// seriesRetention prints each rule's cutoff, series, largest metrics and recording rules. It prints nothing if effect is nil.
 func (s stdio) seriesRetention(tenant string, effect *admin.SeriesRetentionEffect) {
 	if effect == nil {
 		return
@@ -101,4 +102,47 @@ func (s stdio) seriesRetention(tenant string, effect *admin.SeriesRetentionEffec
 	}
 	s.printf("series_retention of tenant %s:\n", tenant)
 	s.table([]string{"RULE", "KEEP", "CUTOFF", "SERIES", "FIRST MATCH"}, rows)
+	s.largestMetrics(effect.Rules)
+	for i, r := range effect.Rules {
+		if len(r.RecordingRules) > 0 {
+			s.printf("\nrecording rules with results that rule %d keeps for only %s:\n", i, *r.Keep)
+		}
+		for _, name := range r.RecordingRules {
+			s.printf("  %s\n", display.Visible(name, ""))
+		}
+	}
+}
+
+// largestMetrics prints the total and the largest metrics of each rule. It prints nothing if the server has named none.
+func (s stdio) largestMetrics(rules []admin.RuleEffect) {
+	count := func(n int64) string {
+		if n == 0 {
+			return "-"
+		}
+		return fmt.Sprint(n)
+	}
+	var rows [][]string
+	for i, r := range rules {
+		if len(r.Largest) == 0 {
+			continue
+		}
+		series, metrics := "-", "all metrics"
+		if r.Series != nil {
+			series = count(*r.Series)
+		}
+		largest := r.Largest
+		if r.Metrics == 1 {
+			metrics, largest = largest[0].Name, nil
+		} else if r.Metrics > 1 {
+			metrics = fmt.Sprintf("all %d metrics", r.Metrics)
+		}
+		rows = append(rows, []string{fmt.Sprint(i), string(*r.Keep), size(r.BytesPerDay), series, metrics})
+		for _, m := range largest {
+			rows = append(rows, []string{"", "", size(m.BytesPerDay), count(m.Series), m.Name})
+		}
+	}
+	if len(rows) > 0 {
+		s.printf("\n")
+		s.table([]string{"RULE", "KEEP", "BYTES/DAY", "SERIES", "LARGEST METRICS"}, rows)
+	}
 }

@@ -142,6 +142,7 @@ func (n *Node) operatorRoutes(senders *reports.Senders) http.Handler {
 		ExpiringInBucket: reports.NewExpiringInBucket(n.members, n.expiringInBucket),
 		Bucket:           n.newBucketAdmin(),
 		TenantSeries:     n.usage.Series,
+		RetentionSizes:   n.usage.RetentionSizes,
 		CountSeries:      n.prom.CountSeries,
 		RuleGroups:       n.prom.Rules.Summaries,
 		DoubledMetrics:   n.report.recorded.InFiles,
