@@ -15,6 +15,7 @@ import (
 	"github.com/muster-metrics/muster/ingest/quorum"
 	"github.com/muster-metrics/muster/ingest/view"
 	"github.com/muster-metrics/muster/ingest/wire"
+	"github.com/muster-metrics/muster/proto/splitmeta"
 )
 
 // batch is a decoded write request together with the memory that it holds.
@@ -26,6 +27,8 @@ type batch struct {
 	relabel bool              // whether the series still need relabelling; they are validated in that step
 	// metadata tracks the request's metric metadata that was not cached yet and must be stored.
 	metadata *metadataClaims
+	// sender is set for a remote write 1.0 request that the split label may distribute.
+	sender splitmeta.Sender
 }
 
 var batches = sync.Pool{New: func() any { return &wire.Batch{} }}
@@ -128,6 +131,12 @@ func (i *Ingester) layOut(ctx context.Context, tenant string, by routingView, f 
 		lim.Grow = func(n int) (int, error) { return n, i.growBatch(b, n) }
 	}
 	if !lim.SamplesOnly {
+		if f == remoteWrite1 && v.SharedSender != nil {
+			if token, shared := v.SharedSender(ctx, tenant); shared {
+				b.sender = splitmeta.Sender{Tenant: tenant, Token: token}
+			}
+		}
+		lim.Sender = b.sender
 		lim.SplitLabel = v.SplitLabel
 		lim.Describe = func(m wire.Metadata) bool {
 			if b.metadata == nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/muster-metrics/muster/ingest/peer"
 	"github.com/muster-metrics/muster/ingest/pool"
 	"github.com/muster-metrics/muster/ingest/replica"
+	"github.com/muster-metrics/muster/ingest/view"
 	"github.com/muster-metrics/muster/ingest/wire"
 	"github.com/muster-metrics/muster/ingest/writetest"
 	"github.com/muster-metrics/muster/proto/peerpb"
@@ -31,6 +32,10 @@ func (discardStorage) Append(_ context.Context, _ string, _ uint64, share *wire.
 	}
 	clear(out)
 	return 1, 0, nil
+}
+
+func (discardStorage) AppendMetadata(context.Context, string, uint64, []replica.Metadata) error {
+	return nil
 }
 
 // cpu returns the CPU time that this process has used.
@@ -150,5 +155,28 @@ func varint(v int64) []byte {
 			return append(b, byte(u))
 		}
 		b = append(b, byte(u)|0x80)
+	}
+}
+
+// BenchmarkSplitWrite writes the series of BenchmarkWriteRF3 to one node without a TSDB, and splits them by job.
+func BenchmarkSplitWrite(b *testing.B) {
+	pool.PoisonReleased.Store(false)
+	defer pool.PoisonReleased.Store(true)
+	for _, recorded := range []bool{false, true} {
+		b.Run(fmt.Sprintf("recorded=%t", recorded), func(b *testing.B) {
+			bd := newBed(b, 1, nil)
+			n := bd.nodes[0]
+			n.stored.Storage = discardStorage{}
+			v := bd.view(n, 10, writetest.Table(b, 64, 1, 1, 1, 5), nil)
+			v.SplitLabel = "job"
+			v.Tenant = func(string) (view.Tenant, bool) {
+				return view.Tenant{Incarnation: 1, Ring: 1, Routed: 1, OutOfOrderWindow: time.Hour, FutureWindow: time.Hour}, true
+			}
+			if recorded {
+				v.SharedSender = func(context.Context, string) (string, bool) { return "token", true }
+			}
+			n.ing.SetView(v)
+			benchWrites(b, bd)
+		})
 	}
 }

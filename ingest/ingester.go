@@ -46,6 +46,7 @@ type Ingester struct {
 	ageRequests    singleflight.Group // deduplicates calls of Config.AcceptSampleAge
 	renewals       chan time.Duration // passes sample ages to Run, which asks the cluster to keep accepting samples that old before its permission expires
 	metadata       *metadataCache     // recently stored metadata
+	written        writtenCache
 
 	life context.Context // cancelled by Close
 	end  context.CancelFunc

@@ -22,6 +22,11 @@ type tenantPart struct {
 	*relabel.Part
 	routingView
 	batch *batch
+
+	// The remaining fields belong to recordWritten.
+	isRecorded bool
+	salt       uint64
+	newMetrics map[uint64][]byte // the metric names without a record, by their hash in the writtenFilter
 }
 
 // writeRelabeled relabels a request, splits it by tenant and writes it. Each tenant's part is a
@@ -73,6 +78,9 @@ func (i *Ingester) writeRelabeled(ctx context.Context, home string, by routingVi
 		}
 	}
 	running.Wait()
+	if b.sender.Tenant != "" {
+		i.recordWritten(ctx, b.sender, split, parts)
+	}
 	return i.splitResult(split, parts, b, by.view.SplitLabel != ""), nil
 }
 

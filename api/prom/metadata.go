@@ -52,19 +52,26 @@ func (a *API) metadata(ctx context.Context, q *query, r *http.Request) (*respons
 
 // readMetadata returns the metadata that the query's scope may see, of one family or, if family is "", of all.
 func (q *query) readMetadata(ctx context.Context, family string) (families, error) {
-	split := splitMetadata{senders: splitSenders(q.state, q.scope), tenants: q.tenants(nil)}
 	if !q.state.Supports(state.Exemplars) {
 		return families{}, nil
 	}
+	split := splitMetadata{state: q.state, all: q.scope.all, tenants: q.tenants(nil)}
 	requested := family
-	if len(split.senders) > 0 {
+	if !split.all && q.state.Settings().GetSplitTenantLabel() != "" {
 		requested = "" // the other families decide which family a series belongs to
 	}
 	var err error
-	if split.stored, err = q.fetchMetadata(ctx, split.sources(), requested); err != nil {
+	if split.stored, err = q.fetchMetadata(ctx, split.tenants, requested); err != nil {
 		return nil, err
 	}
-	if len(split.senders) > 0 || q.scope.grant != nil {
+	if senders := split.unreadSenders(); len(senders) > 0 {
+		more, err := q.fetchMetadata(ctx, senders, requested)
+		if err != nil {
+			return nil, err
+		}
+		maps.Copy(split.stored, more)
+	}
+	if split.needsNames() || q.scope.grant != nil {
 		if split.names, err = q.recentNames(ctx); err != nil {
 			return nil, err
 		}
@@ -93,12 +100,12 @@ func (q *query) recentNames(ctx context.Context) (map[string][]string, error) {
 
 // fetchMetadata requests the metric metadata of tenants from the members, and returns it by tenant. It
 // contacts the members that currently hold a tenant, regardless of when the metadata was written.
-func (q *query) fetchMetadata(ctx context.Context, tenants []*clusterpb.Tenant, family string) (map[string]families, error) {
+func (q *query) fetchMetadata(ctx context.Context, tenants []*clusterpb.Tenant, family string) (map[string]tenantMetadata, error) {
 	now := q.api.cfg.Now().UnixMilli()
 	var mu sync.Mutex
-	stored := map[string]families{}
+	stored := map[string]tenantMetadata{}
 	for _, t := range tenants {
-		stored[t.GetId()] = families{}
+		stored[t.GetId()] = newTenantMetadata()
 	}
 	err := q.eachOf(ctx, tenants, func(ctx context.Context, t *clusterpb.Tenant) {
 		req := &peerpb.MetadataRequest{Tenant: t.GetId(), Incarnation: t.GetIncarnation(), Family: family}

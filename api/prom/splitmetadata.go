@@ -6,102 +6,107 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/proto/splitmeta"
 )
 
-// Remote write 1.0 sends metadata without labels, so split_tenant_label cannot assign it, and the sender's tenant
-// stores it for all tenants that the sender writes to. This file assigns it by metric name when it is read.
+// This file joins the records of package splitmeta, which assign a shared sender's metadata to its tenants.
 
-// A splitSender is a tenant whose requests can be split, so that its metadata may describe other tenants' series.
-type splitSender struct {
-	tenant *clusterpb.Tenant
-	// targets has the IDs of the tenants that the requests can write to, including the sender's.
-	targets map[string]bool
+// tenantMetadata holds the entries that one tenant stores, by their splitmeta.Kind.
+type tenantMetadata struct {
+	plain     families
+	described map[splitmeta.Sender]families
+	written   map[splitmeta.Sender]map[string]bool
 }
 
-// splitSenders returns the senders that can write both to a tenant in the scope and to a tenant outside it.
-func splitSenders(st *state.State, s scope) (senders []splitSender) {
-	if s.all || st.Settings().GetSplitTenantLabel() == "" {
-		return nil
-	}
-	selected := map[string]bool{}
-	for _, t := range s.tenants(st) {
-		selected[t.GetId()] = true
-	}
-	st.WalkTenants("", func(t *clusterpb.Tenant) bool {
-		targets := splitTargets(st, t)
-		inside := 0
-		for id := range targets {
-			if selected[id] {
-				inside++
-			}
-		}
-		if inside > 0 && inside < len(targets) {
-			senders = append(senders, splitSender{t, targets})
-		}
-		return true
-	})
-	return senders
+func newTenantMetadata() tenantMetadata {
+	return tenantMetadata{families{}, map[splitmeta.Sender]families{}, map[splitmeta.Sender]map[string]bool{}}
 }
 
-// splitTargets returns the tenants that a tenant's tokens can write to, or nil if they cover no other tenant.
-//
-// With tenant_auth=header, every tenant can write to all others, which does not show that it does. Only the default
-// tenant then counts as a sender to all, because any request without a header can read its metadata anyway.
-func splitTargets(st *state.State, t *clusterpb.Tenant) map[string]bool {
-	var ids []string
-	for _, token := range t.GetTokens() {
-		if state.TokenAllows(token, true) {
-			ids = append(ids, state.AlsoCovered(st, token)...)
+func (m tenantMetadata) add(family string, d metadataObject) {
+	switch kind, from, name := splitmeta.Parse(family); kind {
+	case splitmeta.Plain:
+		m.plain.add(name, d)
+	case splitmeta.Described:
+		if m.described[from] == nil {
+			m.described[from] = families{}
 		}
+		m.described[from].add(name, d)
+	case splitmeta.Written:
+		if m.written[from] == nil {
+			m.written[from] = map[string]bool{}
+		}
+		m.written[from][name] = true
 	}
-	if st.Settings().GetTenantAuth() == clusterpb.TenantAuth_AUTH_HEADER && t.GetId() == st.Settings().GetDefaultTenant() {
-		st.WalkTenants("", func(other *clusterpb.Tenant) bool {
-			ids = append(ids, other.GetId())
-			return true
-		})
-	}
-	if len(ids) == 0 {
-		return nil
-	}
-	targets := map[string]bool{t.GetId(): true}
-	for _, id := range ids {
-		targets[id] = true
-	}
-	return targets
 }
 
 // splitMetadata holds the facts that determine which metadata a request sees.
 type splitMetadata struct {
-	tenants []*clusterpb.Tenant // the tenants in the scope
-	senders []splitSender
-	stored  map[string]families // the metadata of the tenants and senders, by ID
-	names   map[string][]string // the sorted recent metric names of the tenants, by ID
+	state   *state.State
+	all     bool                      // whether the scope is all tenants
+	tenants []*clusterpb.Tenant       // the tenants in the scope
+	stored  map[string]tenantMetadata // the metadata of the tenants and of their senders' tenants, by ID
+	names   map[string][]string       // the sorted recent metric names of the tenants, by ID
 }
 
-// sources returns the tenants whose metadata must be read.
-func (m splitMetadata) sources() []*clusterpb.Tenant {
-	all := slices.Clone(m.tenants)
-	for _, s := range m.senders {
-		if !slices.Contains(m.tenants, s.tenant) {
-			all = append(all, s.tenant)
+func (m splitMetadata) inScope(id string) bool {
+	return m.all || slices.ContainsFunc(m.tenants, func(t *clusterpb.Tenant) bool { return t.GetId() == id })
+}
+
+// reachesOutside reports whether a token may write to a tenant outside the scope.
+func (m splitMetadata) reachesOutside(token *clusterpb.TenantToken) bool {
+	return state.TokenAllows(token, true) && slices.ContainsFunc(state.AlsoCovered(m.state, token), func(id string) bool { return !m.inScope(id) })
+}
+
+// mayDescribeOthers reports whether a tenant's plain metadata may describe tenants outside the scope. It includes the
+// metadata of shared senders without a token, and of all shared senders before the feature state.SplitMetadata.
+func (m splitMetadata) mayDescribeOthers(t *clusterpb.Tenant) bool {
+	s := m.state.Settings()
+	if m.all || s.GetSplitTenantLabel() == "" {
+		return false
+	}
+	isDefault := s.GetTenantAuth() == clusterpb.TenantAuth_AUTH_HEADER && t.GetId() == s.GetDefaultTenant()
+	return (isDefault && len(m.tenants) < m.state.TenantCount()) || slices.ContainsFunc(t.GetTokens(), m.reachesOutside)
+}
+
+// needsNames reports whether the result depends on the tenants' recent metric names.
+func (m splitMetadata) needsNames() bool {
+	return !m.all && slices.ContainsFunc(m.tenants, func(t *clusterpb.Tenant) bool {
+		return len(m.stored[t.GetId()].written) > 0 || m.mayDescribeOthers(t)
+	})
+}
+
+// unreadSenders returns the tenants outside the scope whose shared senders have written to a tenant in the scope.
+func (m splitMetadata) unreadSenders() []*clusterpb.Tenant {
+	found := map[string]*clusterpb.Tenant{}
+	for _, stored := range m.stored {
+		for from := range stored.written {
+			if t := m.state.Tenant(from.Tenant); t != nil && !m.inScope(from.Tenant) {
+				found[from.Tenant] = t
+			}
 		}
 	}
-	return all
+	return slices.Collect(maps.Values(found))
 }
 
-// visible returns the metadata of the tenants. A sender's metadata is always restricted to the recent metrics of a
-// tenant that it writes to. If onlyRecent is set, other metadata is restricted to the recent metrics of all tenants.
+// visible returns the metadata of the tenants. A shared sender's metadata is restricted to the recent metrics that it
+// has written to them, unless the scope has all its tenants. If onlyRecent is set, other metadata is restricted to the
+// recent metrics of all tenants.
 func (m splitMetadata) visible(onlyRecent bool) families {
 	out, unsplit := families{}, families{}
 	for _, t := range m.tenants {
-		id := t.GetId()
-		own, undescribed := m.stored[id].describing(m.names[id])
-		if slices.ContainsFunc(m.senders, func(s splitSender) bool { return s.tenant == t }) {
+		stored := m.stored[t.GetId()]
+		own, undescribed := stored.plain.describing(m.names[t.GetId()])
+		if m.mayDescribeOthers(t) {
 			out.merge(own.agreed())
 		} else {
-			unsplit.merge(m.stored[id])
+			unsplit.merge(stored.plain)
 		}
-		out.merge(m.fromSenders(id, undescribed))
+		for from, described := range stored.described {
+			if m.hasAllTenantsOf(from) {
+				unsplit.merge(described)
+			}
+		}
+		out.merge(m.fromSenders(stored, undescribed))
 	}
 	if onlyRecent {
 		names := slices.Concat(slices.Collect(maps.Values(m.names))...)
@@ -112,26 +117,29 @@ func (m splitMetadata) visible(onlyRecent bool) families {
 	return out
 }
 
-// fromSenders returns the metadata that the senders of a tenant have for its sorted metric names.
-func (m splitMetadata) fromSenders(tenant string, names []string) families {
-	all := families{}
-	for _, s := range m.senders {
-		if s.targets[tenant] && s.tenant.GetId() != tenant {
-			found, _ := m.stored[s.tenant.GetId()].describing(names)
-			all.merge(found)
-		}
-	}
-	return all.agreed()
+// hasAllTenantsOf reports whether the scope has every tenant that a sender can have written to.
+func (m splitMetadata) hasAllTenantsOf(from splitmeta.Sender) bool {
+	token := state.TenantToken(m.state.Tenant(from.Tenant), from.Token)
+	hasOutsider := slices.ContainsFunc(token.GetAlso(), func(c *clusterpb.CoveredTenant) bool { return !m.inScope(c.GetId()) })
+	return m.all || (token != nil && m.inScope(from.Tenant) && !hasOutsider)
 }
 
-// seriesSuffixes lists, by metric type, the suffixes that turn the name of a family into the names of its series.
-// See https://prometheus.io/docs/specs/om/open_metrics_spec/#suffixes.
-var seriesSuffixes = map[string][]string{
-	"counter":        {"_total"},
-	"histogram":      {"_bucket", "_count", "_sum"},
-	"gaugehistogram": {"_bucket", "_gcount", "_gsum", "_count", "_sum"},
-	"summary":        {"_count", "_sum"},
-	"info":           {"_info"},
+// fromSenders returns the shared senders' metadata for the sorted metric names that each has written to a tenant.
+func (m splitMetadata) fromSenders(tenant tenantMetadata, names []string) families {
+	all := families{}
+	for from, written := range tenant.written {
+		if m.hasAllTenantsOf(from) {
+			continue
+		}
+		described := m.stored[from.Tenant].described[from]
+		// The plain metadata may come from other senders, but with tenant_auth=header any client can read it.
+		if from.Token == "" && m.state.Settings().GetTenantAuth() == clusterpb.TenantAuth_AUTH_HEADER {
+			described = m.stored[from.Tenant].plain
+		}
+		found, _ := described.describing(slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !written[name] }))
+		all.merge(found)
+	}
+	return all.agreed()
 }
 
 // describing returns the descriptions that apply to the sorted metric names, and the names without a description.
@@ -146,7 +154,7 @@ func (f families) describing(names []string) (found families, undescribed []stri
 				continue
 			}
 			found.add(family, d)
-			for _, suffix := range seriesSuffixes[d.Type] {
+			for _, suffix := range splitmeta.SeriesSuffixes[d.Type] {
 				parts[family+suffix] = true
 			}
 		}
@@ -168,7 +176,7 @@ func (f families) describing(names []string) (found families, undescribed []stri
 // hasParts reports whether the sorted metric names include the family's name with a suffix of its type. Names that
 // are families of their own do not count.
 func (f families) hasParts(family, kind string, names []string) bool {
-	return slices.ContainsFunc(seriesSuffixes[kind], func(suffix string) bool {
+	return slices.ContainsFunc(splitmeta.SeriesSuffixes[kind], func(suffix string) bool {
 		_, found := slices.BinarySearch(names, family+suffix)
 		return found && f[family+suffix] == nil
 	})

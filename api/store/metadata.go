@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/muster-metrics/muster/proto/splitmeta"
 	"github.com/muster-metrics/muster/proto/storepb"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/budget"
@@ -24,6 +25,10 @@ func (s *Server) MetricMetadata(in *storepb.MetricMetadataRequest, stream grpc.S
 		return err
 	}
 	defer leave()
+	bound := false
+	if s.cfg.TenantOf != nil {
+		_, bound = s.cfg.TenantOf(ctx)
+	}
 	out := &storepb.MetricMetadata{Metadata: map[string]*storepb.MetricMetadataEntry{}}
 	for _, v := range views {
 		if v.kept != nil {
@@ -38,7 +43,7 @@ func (s *Server) MetricMetadata(in *storepb.MetricMetadataRequest, stream grpc.S
 				return err
 			}
 		}
-		for _, m := range known {
+		for _, m := range withoutRecords(known, bound) {
 			if in.Metric == "" || in.Metric == m.Family {
 				addMetadata(out, m, int(in.Limit))
 			}
@@ -48,6 +53,38 @@ func (s *Server) MetricMetadata(in *storepb.MetricMetadataRequest, stream grpc.S
 		return budget.StatusError(ctx, "send metadata", err)
 	}
 	return nil
+}
+
+// withoutRecords returns a tenant's metadata with the shared senders' entries under their family names. If onlyWritten
+// is set, it omits these entries unless this node has a record that their sender has written the metric to the tenant.
+func withoutRecords(known []tsdb.Metadata, onlyWritten bool) (out []tsdb.Metadata) {
+	type metric struct {
+		from splitmeta.Sender
+		name string
+	}
+	written := map[metric]bool{}
+	families := map[metric]bool{}
+	for _, m := range known {
+		switch kind, from, name := splitmeta.Parse(m.Family); kind {
+		case splitmeta.Written:
+			written[metric{from, name}] = true
+		case splitmeta.Described:
+			families[metric{from, name}] = true
+		case splitmeta.Plain:
+		}
+	}
+	for _, m := range known {
+		kind, from, name := splitmeta.Parse(m.Family)
+		isWritten := written[metric{from, name}] || slices.ContainsFunc(splitmeta.SeriesSuffixes[m.Type], func(suffix string) bool {
+			part := metric{from, name + suffix}
+			return written[part] && !families[part]
+		})
+		if kind == splitmeta.Plain || (kind == splitmeta.Described && (isWritten || !onlyWritten)) {
+			m.Family = name
+			out = append(out, m)
+		}
+	}
+	return out
 }
 
 // addMetadata adds a family's metadata unless an identical entry exists. It adds no new family once

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/proto/splitmeta"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/budget"
 )
@@ -85,7 +86,7 @@ func (r *Reader) Metadata(ctx context.Context, req *peerpb.MetadataRequest) (*pe
 	out.Provenance, err = r.withTenant(ctx, key, 0, 0, 0, func(storage.ChunkQuerier) error {
 		known, err := r.data.Metadata(ctx, key)
 		for _, m := range known {
-			if req.Family == "" || req.Family == m.Family {
+			if _, _, name := splitmeta.Parse(m.Family); req.Family == "" || req.Family == name {
 				out.Families = append(out.Families, &peerpb.FamilyMetadata{Family: m.Family, Type: m.Type, Help: m.Help, Unit: m.Unit})
 			}
 		}

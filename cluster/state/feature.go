@@ -144,6 +144,9 @@ const (
 	MetricUse Feature = 9
 	// CheckedExports lets an export skip unchanged times, and find the samples that pending deletions hide.
 	CheckedExports Feature = 10
+	// SplitMetadata records which metrics a shared sender writes to each tenant. An older node would return the records
+	// as metadata.
+	SplitMetadata Feature = 10
 )
 
 // Supports reports whether the cluster version enables the feature.

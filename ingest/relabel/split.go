@@ -1,6 +1,8 @@
 package relabel
 
 import (
+	"bytes"
+
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/relabel"
 
@@ -56,15 +58,19 @@ func New(b *wire.Batch, home, label string, keepLabel bool) (*Split, error) {
 		s.removed = label
 	}
 	known := map[string]uint32{home: 0}
+	var previous []byte
 	for n, series := range b.Series {
 		var name []byte
 		if label != "" {
 			name = b.Label(series, label)
 		}
 		k, ok := uint32(0), name == nil
-		if !ok {
+		if !ok && bytes.Equal(name, previous) && n > 0 {
+			k, ok = s.partOf[n-1], true
+		} else if !ok {
 			k, ok = known[string(name)]
 		}
+		previous = name
 		if !ok {
 			if len(s.Parts) == maxTenants {
 				return nil, &wire.TooLarge{What: "tenants in a request", Limit: maxTenants}
@@ -100,6 +106,7 @@ func (s *Split) Apply(of func(part int) (wire.Limits, []*relabel.Config)) {
 		}
 	}
 	var scratch labels.ScratchBuilder
+	var original labels.Labels
 	build := labels.NewBuilder(labels.EmptyLabels())
 	s.places = make([]place, len(s.batch.Series))
 	for n, series := range s.batch.Series {
@@ -108,10 +115,8 @@ func (s *Split) Apply(of func(part int) (wire.Limits, []*relabel.Config)) {
 		if p.Err != nil {
 			continue
 		}
-		build.Reset(s.batch.Labels(series, &scratch))
-		if s.removed != "" {
-			build.Del(s.removed)
-		}
+		s.batch.OverwriteLabels(series, s.removed, &scratch, &original)
+		build.Reset(original)
 		ls, _, err := applyRules(build, int(series.End-series.Start), wire.MaxLabelBytes, rules[k])
 		if err != nil {
 			p.Err = copies[k].RefuseCopy(s.batch, series, wire.RelabelTooLong)
@@ -125,6 +130,24 @@ func (s *Split) Apply(of func(part int) (wire.Limits, []*relabel.Config)) {
 		first := p.Batch.Items()
 		p.Err = copies[k].Copy(s.batch, series, ls)
 		s.places[n] = place{first: uint32(first), samples: uint32(p.Batch.Items() - first)}
+	}
+}
+
+// EachMetric calls f with the index in Parts and the original metric name of the series that Apply has not dropped. It
+// skips consecutive repetitions. The name points into the batch.
+func (s *Split) EachMetric(f func(part int, name []byte)) {
+	var previous []byte
+	var previousPart uint32
+	for n, series := range s.batch.Series {
+		if s.places[n].samples == 0 {
+			continue
+		}
+		name := s.batch.Label(series, labels.MetricName)
+		if s.partOf[n] != previousPart || !bytes.Equal(name, previous) {
+			previous = name
+			previousPart = s.partOf[n]
+			f(int(previousPart), name)
+		}
 	}
 }
 

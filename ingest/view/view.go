@@ -59,6 +59,9 @@ type View struct {
 	// ErrTenantRefused or ErrTenantName if a retry will not help. Admit may use a newer state than
 	// this view.
 	Admit func(ctx context.Context, from, id string) error
+	// SharedSender reports whether SplitLabel may send the series of a request to other tenants, and returns the ID of
+	// the request's token, if any. If it is nil, metadata is not assigned to the tenants of shared senders.
+	SharedSender func(ctx context.Context, from string) (token string, shared bool)
 	// Tenant looks up a tenant by ID. It is called for each request and each share.
 	Tenant func(id string) (Tenant, bool)
 	// Ring returns the ring with the given ID, or nil if it does not exist.

@@ -54,6 +54,18 @@ func (l *Layout) RefuseCopy(from *Batch, s Series, reason Reason) error {
 
 // Labels returns a copy of a series' labels. It uses and resets sb.
 func (b *Batch) Labels(s Series, sb *labels.ScratchBuilder) labels.Labels {
+	b.fill(s, "", sb)
+	return sb.Labels()
+}
+
+// OverwriteLabels is like Labels, but omits one label and does not allocate. The result in ls is valid until the
+// next use of sb.
+func (b *Batch) OverwriteLabels(s Series, omit string, sb *labels.ScratchBuilder, ls *labels.Labels) {
+	b.fill(s, omit, sb)
+	sb.Overwrite(ls)
+}
+
+func (b *Batch) fill(s Series, omit string, sb *labels.ScratchBuilder) {
 	sb.Reset()
 	for rest := b.labelsOf(s); len(rest) > 0; {
 		var name, value []byte
@@ -64,9 +76,11 @@ func (b *Batch) Labels(s Series, sb *labels.ScratchBuilder) labels.Labels {
 		if value, rest, ok = nextString(rest); !ok {
 			break
 		}
-		sb.Add(unsafe.String(unsafe.SliceData(name), len(name)), unsafe.String(unsafe.SliceData(value), len(value))) // sb.Labels copies the strings
+		if omit != "" && string(name) == omit {
+			continue
+		}
+		sb.Add(unsafe.String(unsafe.SliceData(name), len(name)), unsafe.String(unsafe.SliceData(value), len(value))) // sb copies the strings when it builds the labels
 	}
-	return sb.Labels()
 }
 
 // Label returns the value of a series' label, or nil if the series does not have it. The value

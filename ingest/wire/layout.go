@@ -8,6 +8,8 @@ import (
 	"github.com/prometheus/prometheus/model/exemplar"
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/muster-metrics/muster/proto/splitmeta"
 )
 
 // Layout encodes already decoded series as frames, one sample at a time, for converters from other
@@ -98,7 +100,7 @@ func (l *Layout) Describe(tenant, family, kind, help, unit string) error {
 	if n := slices.Index(metricTypes[:], kind); n > 0 {
 		m.Type = uint8(n)
 	}
-	return l.w.describe(m)
+	return l.w.describe(m, splitmeta.Sender{})
 }
 
 // Refuse counts n samples as permanently refused. t is their timestamp, used if the reason is

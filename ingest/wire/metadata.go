@@ -7,6 +7,8 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/muster-metrics/muster/proto/splitmeta"
 )
 
 // The metadata of a metric family is encoded as an entry in a frame of kind 4, whose
@@ -85,19 +87,23 @@ const nameLabel = "__name__"
 //
 // A split request repeats an entry for each tenant, so the size of such entries is no reason to refuse its samples.
 // Entries beyond the limit are left for the sender's next requests.
-func (w *walker) describe(m Metadata) error {
+func (w *walker) describe(m Metadata, from splitmeta.Sender) error {
 	b := w.b
 	switch {
 	case len(m.Help)+len(m.Unit) == 0 && m.Type == 0:
 		return nil // the metadata is empty
-	case len(m.Family) == 0, len(m.Family) > min(w.lim.ValueLength, MaxLabelBytes/2), len(m.Help) > maxHelp, len(m.Unit) > maxUnit,
-		len(m.Tenant) > maxTenant, int(m.Type) >= len(metricTypes), !utf8.Valid(m.Family), !utf8.Valid(m.Help), !utf8.Valid(m.Unit):
+	case !isFamilyName(m.Family), len(m.Family) > w.lim.ValueLength, len(m.Help) > maxHelp, len(m.Unit) > maxUnit,
+		len(m.Tenant) > maxTenant, int(m.Type) >= len(metricTypes), !utf8.Valid(m.Help), !utf8.Valid(m.Unit):
 		b.RefusedMetadata++
 		return nil
 	case len(m.Tenant) > 0 && w.splitBytes+w.tenantBytes >= w.lim.Bytes:
 		return nil
 	}
 	b.Metadata++
+	if from.Token != "" {
+		w.family = append(from.AppendPrefix(w.family[:0], splitmeta.Described), m.Family...)
+		m.Family = w.family
+	}
 	if w.lim.Describe != nil && !w.lim.Describe(m) {
 		return nil
 	}
@@ -112,6 +118,17 @@ func (w *walker) describe(m Metadata) error {
 		return &TooLarge{"bytes of metadata in a request", w.lim.Bytes}
 	}
 	return nil
+}
+
+func isFamilyName(name []byte) bool {
+	return len(name) > 0 && len(name) <= MaxLabelBytes/2 && name[0] != splitmeta.Reserved[0] && utf8.Valid(name)
+}
+
+// AddWritten appends the record that a shared sender has written a metric. It ignores a name that cannot have metadata.
+func (d *Descriptions) AddWritten(from splitmeta.Sender, name []byte) {
+	if isFamilyName(name) {
+		d.add(Metadata{Family: append(from.AppendPrefix(nil, splitmeta.Written), name...)})
+	}
 }
 
 // add appends a frame for a metadata entry.
@@ -154,7 +171,7 @@ func (w *walker) describeV1(f fields) error {
 	if f.err != nil {
 		return f.err
 	}
-	return w.describe(m)
+	return w.describe(m, w.lim.Sender)
 }
 
 // describeOnce decodes the remote write 2.0 metadata of the current series in the fast path. It
@@ -200,7 +217,7 @@ func (w *walker) describeV2(f fields, name, tenant []byte) error {
 	}
 	m.Family = familyOf(name, m.Type)
 	m.Tenant = tenant
-	return w.describe(m)
+	return w.describe(m, splitmeta.Sender{})
 }
 
 // slowMetadata decodes the remote write 2.0 metadata of the current series in the slow path. It

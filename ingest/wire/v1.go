@@ -6,6 +6,8 @@ import (
 	"fmt"
 
 	"github.com/cespare/xxhash/v2"
+
+	"github.com/muster-metrics/muster/proto/splitmeta"
 )
 
 // Limits holds the limits and options for decoding a request. A size or count limit of 0 means
@@ -31,6 +33,8 @@ type Limits struct {
 	// Describe selects the metadata entries to keep; nil keeps all. Its argument points into the
 	// body.
 	Describe func(Metadata) bool
+	// Sender is the request's shared sender, if any. If it has a token, remote write 1.0 metadata is stored under it.
+	Sender splitmeta.Sender
 	// SplitLabel is the label that names the tenant of a series and of its metadata, or "".
 	SplitLabel string
 	// Starts reports whether to keep a start timestamp of the series with the given hash. If it is
@@ -128,6 +132,7 @@ type walker struct {
 	meta, metaOf []byte   // encoded Metadata and metric name of the previous series
 	tenant       []byte   // like name, for the value of Limits.SplitLabel
 	metaTenant   []byte   // like metaOf, for the value of Limits.SplitLabel
+	family       []byte   // buffer for a family name with the prefix of Limits.Sender
 	tenantBytes  int      // total length of Descriptions.Tenants
 	splitBytes   int      // total length of the Descriptions.Frames that have a tenant
 	// work counts the bytes of decoded labels towards the request's size limit, even for

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 )
@@ -16,6 +17,10 @@ type Metadata struct {
 	Family, Type, Help, Unit string
 }
 
+// isRecord reports whether the entry is a record of a shared sender, as package splitmeta defines it. Records count only
+// toward the catalog's size in bytes, and expire because each new token has its own.
+func (m Metadata) isRecord() bool { return strings.HasPrefix(m.Family, "\x00") }
+
 // cost returns the approximate memory usage of the entry, in bytes.
 func (m Metadata) cost() int { return len(m.Family) + len(m.Help) + len(m.Unit) + 128 }
 
@@ -25,6 +30,7 @@ const (
 	maxVariants     = 8              // maximum number of metadata entries per metric family
 	refreshAfter    = 6 * time.Hour  // time after which metadata that senders keep resending is written to the file again
 	variantExpiry   = 24 * time.Hour // a metadata entry is no longer listed once its metric family has an entry this much newer
+	recordExpiry    = 24 * time.Hour // time after which a record is removed unless it has been received again
 )
 
 // description is a metadata entry with the time at which it was last received.
@@ -41,7 +47,8 @@ type Catalog struct {
 
 	mu       sync.Mutex
 	families map[string][]description
-	count    int
+	count    int   // number of entries, without records
+	pruned   int64 // time of the last removal of expired records, in Unix milliseconds
 	bytes    int
 	file     catalogFile
 	dirty    bool // whether the file was written since the last fsync
@@ -77,20 +84,44 @@ func (c *Catalog) add(d description) bool {
 		list = c.families[d.Family]
 	}
 	c.families[d.Family] = append(list, d)
-	c.count++
+	if !d.isRecord() {
+		c.count++
+	}
 	c.bytes += d.cost()
 	return true
 }
 
 func (c *Catalog) remove(d description) {
 	list := slices.DeleteFunc(c.families[d.Family], func(o description) bool { return o.Metadata == d.Metadata })
-	c.count--
+	if !d.isRecord() {
+		c.count--
+	}
 	c.bytes -= d.cost()
 	if len(list) == 0 {
 		delete(c.families, d.Family)
 		return
 	}
 	c.families[d.Family] = list
+}
+
+// prune removes the expired records, at most once per hour.
+func (c *Catalog) prune() {
+	now := c.now().UnixMilli()
+	if now-c.pruned < time.Hour.Milliseconds() {
+		return
+	}
+	c.pruned = now
+	var expired []description
+	for _, list := range c.families {
+		for _, d := range list {
+			if d.isRecord() && now-d.seen >= recordExpiry.Milliseconds() {
+				expired = append(expired, d)
+			}
+		}
+	}
+	for _, d := range expired {
+		c.remove(d)
+	}
 }
 
 // evict removes the least recently received metadata entries if the catalog exceeds its limits. It
@@ -103,7 +134,9 @@ func (c *Catalog) evict() {
 		if c.count <= maxDescriptions*7/8 && c.bytes <= maxCatalogBytes*7/8 {
 			return
 		}
-		c.remove(d)
+		if !d.isRecord() || c.bytes > maxCatalogBytes*7/8 {
+			c.remove(d)
+		}
 	}
 }
 
@@ -119,8 +152,9 @@ func (c *Catalog) Write(all []Metadata) error {
 			lines = appendDescription(lines, d)
 		}
 	}
+	c.prune()
 	c.evict()
-	if len(lines) == 0 && (c.file.size > 0 || c.count == 0) {
+	if len(lines) == 0 && (c.file.size > 0 || len(c.families) == 0) {
 		return nil
 	}
 	c.dirty = true
@@ -135,6 +169,7 @@ func (c *Catalog) Write(all []Metadata) error {
 func (c *Catalog) List() []Metadata {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.prune()
 	out := make([]Metadata, 0, c.count)
 	for _, list := range c.families {
 		newest := int64(0)

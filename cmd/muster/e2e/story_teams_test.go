@@ -100,6 +100,7 @@ func TestATokenReadsItsTenantsWithTheirDeletions(t *testing.T) {
 		b := teamsBed(t, 5)
 		writer := b.newTenantToken("shared", "--also", "a,b,c")
 		b.writesTeams(writer, "", 204, "", "a", "b", "c")
+		time.Sleep(time.Second) // the last replica's write would invalidate the cache
 		reader := b.callerOf("http://"+b.nodes[1].cfg.Write, b.newTenantToken("a", "--also", "shared,b", "--access", "read"))
 		end := time.Now().Unix() + 120
 		path := fmt.Sprintf("/api/v1/query_range?query=m&start=%d&end=%d&step=60", end-3*3600, end)

@@ -33,6 +33,14 @@ func (n *Node) admit(ctx context.Context, from, id string) error {
 	return checkTenant(n.Cluster.State(), grant, from, id)
 }
 
+// sharedSender implements view.View.SharedSender. It must agree with Node.admit.
+func sharedSender(ctx context.Context, from string) (token string, shared bool) {
+	if grant := tenancy.GrantOf(ctx); grant != nil {
+		return grant.Token.GetId(), from == grant.Owner.GetId()
+	}
+	return "", !hasTenantCredential(ctx)
+}
+
 // authorizeRouter returns an error if a client of the store port may not write for a tenant.
 func (n *Node) authorizeRouter(ctx context.Context, tenant string) error {
 	err := n.cfg.StoreTLS.MayForward(ctx, n.Cluster.State(), tenant)

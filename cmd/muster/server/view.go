@@ -65,6 +65,9 @@ func (v *viewBuilder) build(st *state.State) *view.View {
 		NotReady:    v.notReady,
 		CutOff:      v.cutOff,
 	}
+	if out.SplitLabel != "" && st.Supports(state.SplitMetadata) {
+		out.SharedSender = sharedSender
+	}
 	if st.Supports(state.LateSamples) {
 		out.MaxSampleAge = func(at time.Time) time.Duration {
 			// The limit on sample age changes at times taken from the leader's clock. This node's clock may be

@@ -1,0 +1,121 @@
+package ingest
+
+import (
+	"context"
+	"hash/maphash"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/muster-metrics/muster/ingest/pool"
+	"github.com/muster-metrics/muster/ingest/quorum"
+	"github.com/muster-metrics/muster/ingest/relabel"
+	"github.com/muster-metrics/muster/ingest/wire"
+	"github.com/muster-metrics/muster/proto/splitmeta"
+)
+
+// writtenFilterWords makes a writtenFilter 1 MiB large. With 100,000 records, about 1 in 5,000 is a false positive.
+const writtenFilterWords = 1 << 17
+
+// A writtenFilter is a Bloom filter of the splitmeta.Written records that this node has stored in one period of
+// metadataCacheTime. A false positive delays a record until the next period, which has another seed.
+type writtenFilter struct {
+	period int64
+	seed   maphash.Seed
+	words  [writtenFilterWords]atomic.Uint64
+}
+
+// bits returns the word and the three bits that stand for a hash.
+func (f *writtenFilter) bits(hash uint64) (word *atomic.Uint64, mask uint64) {
+	return &f.words[hash%writtenFilterWords], 1<<(hash>>58) | 1<<(hash>>52&63) | 1<<(hash>>46&63)
+}
+
+func (f *writtenFilter) has(hash uint64) bool {
+	word, mask := f.bits(hash)
+	return word.Load()&mask == mask
+}
+
+func (f *writtenFilter) add(hash uint64) {
+	word, mask := f.bits(hash)
+	word.Or(mask)
+}
+
+// writtenCache holds the filter of the current period. It uses no memory without shared senders.
+type writtenCache struct{ current atomic.Pointer[writtenFilter] }
+
+func (c *writtenCache) at(now time.Time) *writtenFilter {
+	period := now.UnixNano() / int64(metadataCacheTime)
+	old := c.current.Load()
+	if old == nil || old.period != period {
+		c.current.CompareAndSwap(old, &writtenFilter{period: period, seed: maphash.MakeSeed()})
+	}
+	return c.current.Load()
+}
+
+// recordWritten stores in each tenant the names of the metrics that a shared sender has written to it. A record that
+// misses its quorum is stored with the metric's next samples.
+func (i *Ingester) recordWritten(ctx context.Context, from splitmeta.Sender, split *relabel.Split, parts []*tenantPart) {
+	filter := i.written.at(i.cfg.Now())
+	for k, p := range parts {
+		// The metadata of a sender without a token is its own tenant's plain metadata.
+		p.isRecorded = p.Result != nil && p.Result.Stored > 0 && (k > 0 || from.Token != "")
+		p.salt = maphash.Comparable(filter.seed, writtenKey{from, p.Tenant, max(p.tenant.Incarnation, p.tenant.Routed)})
+	}
+	anyNew := false
+	split.EachMetric(func(k int, name []byte) {
+		p := parts[k]
+		if !p.isRecorded {
+			return
+		}
+		hash := maphash.Bytes(filter.seed, name) ^ p.salt
+		if filter.has(hash) {
+			return
+		}
+		if p.newMetrics == nil {
+			p.newMetrics = map[uint64][]byte{}
+		}
+		p.newMetrics[hash] = name
+		anyNew = true
+	})
+	if anyNew {
+		i.storeWritten(ctx, from, filter, parts)
+	}
+}
+
+// writtenKey holds the facts that identify a record besides the metric name.
+type writtenKey struct {
+	from     splitmeta.Sender
+	tenant   string
+	revision uint64 // changes when the tenant is recreated or assigned to another ring
+}
+
+func (i *Ingester) storeWritten(ctx context.Context, from splitmeta.Sender, filter *writtenFilter, parts []*tenantPart) {
+	v := i.fence.WriteView()
+	var g errgroup.Group
+	g.SetLimit(maxTenantLookups)
+	for _, p := range parts {
+		t, known := v.Tenant(p.Tenant)
+		if len(p.newMetrics) == 0 || !known || t.Incarnation != p.tenant.Incarnation {
+			continue
+		}
+		g.Go(func() error {
+			var d wire.Descriptions
+			for _, name := range p.newMetrics {
+				d.AddWritten(from, name)
+			}
+			frames := pool.Get(len(d.Frames))
+			defer frames.Release()
+			frames.B = append(frames.B, d.Frames...)
+			records := &wire.Batch{Frames: frames.B, Series: d.Series, Samples: len(d.Series)}
+			if len(d.Series) > 0 && i.writer.Write(ctx, quorum.Request{ID: p.Tenant, Tenant: t, View: v, Batch: records, Frames: frames}).Deferred > 0 {
+				return nil
+			}
+			for hash := range p.newMetrics {
+				filter.add(hash)
+			}
+			return nil
+		})
+	}
+	_ = g.Wait()
+}
