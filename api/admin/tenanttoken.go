@@ -30,7 +30,10 @@ func tenantsWithToken(st *state.State, now int64, mustWrite bool) map[string]boo
 
 // TenantTokens lists the tokens that cover a tenant.
 type TenantTokens struct {
+	// Tokens has only the tenant's own tokens, because scripts revoke all of them to cut off a tenant.
 	Tokens []Token `json:"tokens"`
+	// Covering has the tokens of other tenants.
+	Covering []Token `json:"covering,omitempty"`
 	// Missing names the members whose recent uses of the tokens are unknown.
 	Missing []string `json:"missing,omitempty"`
 }
@@ -60,7 +63,11 @@ func (a *tenantAPI) tenantTokens(r *http.Request, st *state.State) (object, erro
 	list := TenantTokens{Tokens: []Token{}, Missing: a.cfg.TokenUses.Refresh(r.Context(), tokens...)}
 	now := a.node.Time().UnixMilli()
 	for i, token := range tokens {
-		list.Tokens = append(list.Tokens, Token{
+		to := &list.Tokens
+		if owners[i] != t {
+			to = &list.Covering
+		}
+		*to = append(*to, Token{
 			ID: token.GetId(), Name: token.GetName(), Tenant: owners[i].GetId(), Access: state.AccessText(token.GetAccess()), Also: state.AlsoCovered(st, token),
 			Created: timeText(token.GetCreatedMs()), By: token.GetCreatedBy(), Expires: timeText(token.GetExpiresMs()),
 			Expired:     state.TokenExpired(token, now),
@@ -82,7 +89,7 @@ type tenantTokenRequest struct {
 	Replaces string `json:"replaces"`
 }
 
-// NewTenantToken is the response to the creation of a tenant token. A dry run has only the Outcome and Replaces.
+// NewTenantToken is the response to the creation of a tenant token. A dry run has only the Outcome, Replaces and Earlier.
 type NewTenantToken struct {
 	ID     string `json:"id,omitempty"`
 	Name   string `json:"name,omitempty"`
@@ -94,6 +101,8 @@ type NewTenantToken struct {
 	Also    []string `json:"also,omitempty"`
 	// Replaces is the ID of the rotated token, if it still has to be revoked.
 	Replaces string `json:"replaces,omitempty"`
+	// Earlier has the IDs of the other valid tokens from earlier rotations of the same token, oldest first.
+	Earlier []string `json:"earlier,omitempty"`
 	Outcome
 }
 
@@ -129,17 +138,31 @@ func (a *tenantAPI) createTenantToken(r *http.Request) (change, error) {
 		answer: func(out Outcome) any {
 			st := a.node.State()
 			replaces := state.TenantToken(st.Tenant(id), old.GetId()).GetId()
+			earlier := a.earlierTokens(st.Tenant(id), old, token.ID)
 			if out.DryRun {
-				return NewTenantToken{Replaces: replaces, Outcome: out} // a dry run does not store the token, so do not return one
+				return NewTenantToken{Replaces: replaces, Earlier: earlier, Outcome: out} // a dry run does not store the token, so do not return one
 			}
 			// A retried request returns the token from the first attempt, which expires earlier.
 			stored := cmp.Or(state.TenantToken(st.Tenant(id), token.ID), made)
 			return NewTenantToken{
 				ID: token.ID, Name: stored.GetName(), Tenant: id, Access: state.AccessText(stored.GetAccess()), Token: token.Text(),
-				Expires: timeText(stored.GetExpiresMs()), Also: state.AlsoCovered(st, stored), Replaces: replaces, Outcome: out,
+				Expires: timeText(stored.GetExpiresMs()), Also: state.AlsoCovered(st, stored), Replaces: replaces, Earlier: earlier, Outcome: out,
 			}
 		},
 	}, nil
+}
+
+// earlierTokens returns the value of NewTenantToken.Earlier. The replaced token may be nil.
+func (a *tenantAPI) earlierTokens(t *clusterpb.Tenant, old *clusterpb.TenantToken, newID string) (ids []string) {
+	if old == nil {
+		return nil
+	}
+	for _, token := range a.cfg.TokenUses.Relatives(t, old) {
+		if token.GetId() != newID {
+			ids = append(ids, token.GetId())
+		}
+	}
+	return ids
 }
 
 // tokenFor returns the requested token, without its ID and hash. The replaced token may be nil.
@@ -231,53 +254,4 @@ func checkOwner(st *state.State, tenant, idOrName, verb string) error {
 		}
 	}
 	return nil
-}
-
-func (a *tenantAPI) revokeTenantToken(r *http.Request) (change, error) {
-	tenant, id := r.PathValue("id"), r.PathValue("tid")
-	if pki.ContainsToken(id) {
-		return change{}, errSecretAsID()
-	}
-	if err := checkOwner(a.node.State(), tenant, id, "revoke"); err != nil {
-		return change{}, err
-	}
-	return a.revocation(r, tenant, id), nil
-}
-
-// Revocation is the response to the revocation of a token.
-type Revocation struct {
-	Outcome
-	// Use is omitted for join and operator tokens.
-	Use *RevokedUse `json:"use,omitempty"`
-}
-
-// RevokedUse describes the last use of a revoked tenant token.
-type RevokedUse struct {
-	LastUse
-	// Missing names the members whose recent uses of the token are unknown.
-	Missing []string `json:"missing,omitempty"`
-}
-
-// revocation returns the change that revokes a tenant's token. The members are asked for its last use afterwards, so
-// that none of them can delay the revocation.
-func (a *api) revocation(r *http.Request, tenant, id string) change {
-	before := state.TenantToken(a.node.State().Tenant(tenant), id)
-	var dismiss func()
-	if lapsed := a.cfg.TokenUses.FindLapsed(a.node.State(), id); lapsed != nil && lapsed.Tenant == tenant {
-		dismiss = func() { a.cfg.TokenUses.Dismiss(lapsed.Token) }
-	}
-	return change{
-		local:   dismiss,
-		command: &clusterpb.Command{Change: &clusterpb.Command_RevokeTenantToken{RevokeTenantToken: &clusterpb.RevokeTenantToken{Tenant: tenant, Id: id}}},
-		current: showTenant(tenant),
-		answer: func(out Outcome) any {
-			t := a.node.State().Tenant(tenant)
-			token := cmp.Or(before, state.TenantToken(t, id), a.cfg.TokenUses.FindRemoved(t, id))
-			if token == nil {
-				return Revocation{Outcome: out}
-			}
-			missing := a.cfg.TokenUses.Refresh(r.Context(), token)
-			return Revocation{out, &RevokedUse{lastUseOf(a.cfg.TokenUses.Of(token)), missing}}
-		},
-	}
 }

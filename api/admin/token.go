@@ -187,24 +187,6 @@ func (a *api) newToken(r *http.Request) (pki.Token, error) {
 	return pki.TokenFrom(ca, a.secretReader(r))
 }
 
-// revokeToken revokes a join, operator or tenant token.
-func (a *credentialAPI) revokeToken(r *http.Request) (change, error) {
-	id := r.PathValue("id")
-	if pki.ContainsToken(id) {
-		return change{}, errSecretAsID()
-	}
-	if tenant := tenantOfToken(a.node.State(), id); tenant != "" {
-		return a.revocation(r, tenant, id), nil
-	}
-	if lapsed := a.cfg.TokenUses.FindLapsed(a.node.State(), id); lapsed != nil {
-		return a.revocation(r, lapsed.Tenant, id), nil
-	}
-	return change{
-		command: &clusterpb.Command{Change: &clusterpb.Command_RevokeToken{RevokeToken: &clusterpb.RevokeToken{Id: id}}},
-		current: showToken(id),
-	}, nil
-}
-
 // tenantOfToken returns the tenant that owns the token with this ID, or "" if it is not a tenant
 // token.
 func tenantOfToken(st *state.State, id string) (tenant string) {

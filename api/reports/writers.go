@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-metrics/muster/api/tenancy"
+	"github.com/muster-metrics/muster/api/tokenuse"
 	"github.com/muster-metrics/muster/cluster/fanout"
 	"github.com/muster-metrics/muster/cluster/state"
 )
@@ -64,9 +65,14 @@ func (r *Writers) Warnings(ctx context.Context, st, next *state.State) []string 
 			warnings = append(warnings, fmt.Sprintf("the values of the label %s were not checked in %s, whose senders may be refused", label, state.ShortList(unread)))
 		}
 	}
-	found := effects{}
+	found, replaced := effects{}, effects{}
+	accepted := acceptedWrites(next, writers)
 	for _, w := range writers {
 		home, refusal := w.RequestTenant(next)
+		if refusal != "" && isReplaced(w, accepted[w.Tenant]) {
+			replaced.add(w, "are refused if "+refusal)
+			continue
+		}
 		if refusal != "" {
 			found.add(w, "are refused and drop their samples, because "+refusal)
 			continue
@@ -78,7 +84,41 @@ func (r *Writers) Warnings(ctx context.Context, st, next *state.State) []string 
 			found.addSplit(next, w, slices.DeleteFunc(slices.Clone(values[w.Tenant]), func(to string) bool { return to == home }))
 		}
 	}
-	return append(found.texts(), warnings...)
+	return slices.Concat(
+		found.texts("their last write was %s ago"),
+		replaced.texts("the last such write was %s ago, and an accepted credential has written since"),
+		warnings,
+	)
+}
+
+// acceptedWrites returns, by tenant, the writes of the writers that the settings of next accept.
+func acceptedWrites(next *state.State, writers []tenancy.CurrentWriter) map[string][]tokenuse.Writes {
+	accepted := map[string][]tokenuse.Writes{}
+	for _, w := range writers {
+		if _, refusal := w.RequestTenant(next); refusal == "" {
+			accepted[w.Tenant] = append(accepted[w.Tenant], tokenuse.Writes{First: w.FirstAge, Last: w.Age})
+		}
+	}
+	return accepted
+}
+
+// isReplaced reports whether a writer has stopped, and an accepted writer of its tenant has written since.
+func isReplaced(w tenancy.CurrentWriter, accepted []tokenuse.Writes) bool {
+	return slices.ContainsFunc(accepted, func(other tokenuse.Writes) bool { return !tokenuse.StillWrites(w.Age, &other) })
+}
+
+// mergeWriters combines the members' entries of each writer, whose requests a load balancer may spread.
+func mergeWriters(all []tenancy.CurrentWriter) []tenancy.CurrentWriter {
+	merged := map[tenancy.Writer]tenancy.CurrentWriter{}
+	for _, w := range all {
+		w.FirstAge = max(w.FirstAge, w.Age)
+		if other, known := merged[w.Writer]; known {
+			w.Age = min(w.Age, other.Age)
+			w.FirstAge = max(w.FirstAge, other.FirstAge)
+		}
+		merged[w.Writer] = w
+	}
+	return slices.Collect(maps.Values(merged))
 }
 
 // collect returns all members' writers, except for writers that st already refuses.
@@ -93,7 +133,7 @@ func (r *Writers) collect(ctx context.Context, st *state.State) (all []tenancy.C
 	if len(unchecked) > 0 {
 		warnings = []string{"not all senders of " + state.ShortList(unchecked) + " could be checked against the new settings"}
 	}
-	return slices.DeleteFunc(all, func(w tenancy.CurrentWriter) bool {
+	return slices.DeleteFunc(mergeWriters(all), func(w tenancy.CurrentWriter) bool {
 		_, refusal := w.RequestTenant(st)
 		return refusal != "" || (w.Token != "" && state.TenantToken(st.Tenant(w.Owner), w.Token) == nil)
 	}), warnings
@@ -170,11 +210,12 @@ func (e effects) addSplit(next *state.State, w tenancy.CurrentWriter, targets []
 	}
 }
 
-func (e effects) texts() (out []string) {
+// texts returns one warning per effect. ageFormat formats the age of the last affected write.
+func (e effects) texts(ageFormat string) (out []string) {
 	for _, effect := range slices.Sorted(maps.Keys(e)) {
 		tenants := strings.Join(firstItems(slices.Sorted(maps.Keys(e[effect]))), ", ")
 		age := slices.Min(slices.Collect(maps.Values(e[effect])))
-		out = append(out, fmt.Sprintf("with this change, senders of %s %s; their last write was %s ago", tenants, effect, age.Round(time.Second)))
+		out = append(out, fmt.Sprintf("with this change, senders of %s %s; "+ageFormat, tenants, effect, age.Round(time.Second)))
 	}
 	return firstItems(out)
 }

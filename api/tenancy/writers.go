@@ -9,13 +9,14 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-metrics/muster/api/tokenuse"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
 const (
 	// WriterAge is how long a sender counts as current after its last write.
-	WriterAge = 5 * time.Minute
+	WriterAge = tokenuse.RecentWrite
 	// maxWriters limits the entries of a WriterLog, because senders can make up tenant IDs.
 	maxWriters = 20_000
 )
@@ -128,43 +129,48 @@ func (w Writer) MaySplit(st *state.State, to string) bool {
 // A WriterLog holds the current writers of one node. The zero value is empty.
 type WriterLog struct {
 	mu         sync.Mutex
-	last       map[Writer]time.Time
+	writes     map[Writer]writeTimes
 	swept      time.Time
 	overflowed time.Time
 }
+
+type writeTimes struct{ first, last time.Time }
 
 // Note records an accepted write.
 func (l *WriterLog) Note(w Writer) {
 	now := time.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.last == nil {
-		l.last = map[Writer]time.Time{}
+	if l.writes == nil {
+		l.writes = map[Writer]writeTimes{}
 	}
 	if now.Sub(l.swept) > time.Minute {
 		l.swept = now
-		maps.DeleteFunc(l.last, func(_ Writer, at time.Time) bool { return now.Sub(at) > WriterAge })
+		maps.DeleteFunc(l.writes, func(_ Writer, at writeTimes) bool { return now.Sub(at.last) > WriterAge })
 	}
-	if len(l.last) >= maxWriters && l.last[w].IsZero() {
+	at, known := l.writes[w]
+	if len(l.writes) >= maxWriters && !known {
 		l.overflowed = now
 		return
 	}
-	l.last[w] = now
+	l.writes[w] = writeTimes{cmp.Or(at.first, now), now}
 }
 
 // CurrentWriter is a Writer with the time since its last write.
 type CurrentWriter struct {
 	Writer
 	Age time.Duration `json:"age"`
+	// FirstAge is the time since the first write after its last long pause. Older releases omit it.
+	FirstAge time.Duration `json:"first_age,omitempty"`
 }
 
 // Current returns the writers of the last WriterAge, and whether all of them were recorded.
 func (l *WriterLog) Current() (all []CurrentWriter, complete bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for w, at := range l.last {
-		if age := time.Since(at); age <= WriterAge {
-			all = append(all, CurrentWriter{w, age})
+	for w, at := range l.writes {
+		if age := time.Since(at.last); age <= WriterAge {
+			all = append(all, CurrentWriter{w, age, time.Since(at.first)})
 		}
 	}
 	return all, time.Since(l.overflowed) > WriterAge

@@ -23,7 +23,7 @@ const (
 	refusedFor = 2 * time.Minute
 	// A token was writing at its expiry if its last write was within writingFor, which includes the time that a crash
 	// can lose.
-	writingFor = 5*time.Minute + maxUnsaved
+	writingFor = RecentWrite + maxUnsaved
 	// maxExported limits the series of the metrics.
 	maxExported = 100
 )

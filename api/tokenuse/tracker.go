@@ -63,6 +63,8 @@ type Owned struct {
 
 type record struct {
 	Use
+	// FirstWrite is the time of the earliest recorded write, or 0.
+	FirstWrite model.Time `json:"first_write,omitzero"`
 	// Missed is the time since which the control state has lacked the token, or 0.
 	Missed model.Time `json:"missed,omitzero"`
 	// Removed is set if a node has seen the token's revocation or expiry. It is immutable.
@@ -138,6 +140,7 @@ func (t *Tracker) Note(token *clusterpb.TenantToken, write, refused bool) {
 		r.RefusedRead = now
 	case write:
 		r.Write = now
+		r.FirstWrite = cmp.Or(r.FirstWrite, now)
 	default:
 		r.Read = now
 	}
@@ -199,6 +202,7 @@ func (t *Tracker) merge(k key, other record) {
 	r, known := t.records[k]
 	r.Use = r.combine(other.Use, func(own, other model.Time) model.Time { return max(own, other) })
 	r.Removed = cmp.Or(r.Removed, other.Removed)
+	r.FirstWrite = min(cmp.Or(r.FirstWrite, other.FirstWrite), cmp.Or(other.FirstWrite, r.FirstWrite))
 	r.Lapsed = r.Lapsed || other.Lapsed
 	r.Dismissed = r.Dismissed || other.Dismissed
 	if !known {
@@ -220,6 +224,32 @@ func (t *Tracker) FindRemoved(tenant *clusterpb.Tenant, id string) *clusterpb.Te
 		}
 	}
 	return nil
+}
+
+// Relatives returns a tenant's other unexpired tokens that a series of rotations connects with a token, oldest first.
+// The series may pass through recently removed tokens.
+func (t *Tracker) Relatives(tenant *clusterpb.Tenant, token *clusterpb.TenantToken) (found []*clusterpb.TenantToken) {
+	replaces := map[string]string{token.GetId(): token.GetReplaces()}
+	for _, r := range t.filter(func(r record) bool { return r.Removed != nil && r.Removed.belongsTo(tenant) }) {
+		replaces[r.Removed.Token.GetId()] = r.Removed.Token.GetReplaces()
+	}
+	for _, other := range tenant.GetTokens() {
+		replaces[other.GetId()] = other.GetReplaces()
+	}
+	origin := func(id string) string {
+		for steps := 0; replaces[id] != "" && steps < len(replaces); steps++ { // a snapshot may contain a cycle
+			id = replaces[id]
+		}
+		return id
+	}
+	want := origin(token.GetId())
+	for _, other := range tenant.GetTokens() {
+		if other.GetId() != token.GetId() && !state.TokenExpired(other, int64(t.now())) && origin(other.GetId()) == want {
+			found = append(found, other)
+		}
+	}
+	slices.SortStableFunc(found, func(a, b *clusterpb.TenantToken) int { return cmp.Compare(a.GetCreatedMs(), b.GetCreatedMs()) })
+	return found
 }
 
 // FindLapsed returns the token with an ID that was removed because of its expiry and is not revoked, or nil.

@@ -52,7 +52,7 @@ func (d *Difference) tenantTokens(live, file *State, id string) []*clusterpb.Ten
 		d.warnf("token %s of tenant %s becomes valid again; %s`muster tenant token revoke %s %s` revokes it", TokenText(t), id, prevention, id, t.GetId())
 	}
 	for _, t := range missingTokens(before, after) {
-		d.warnf("token %s of tenant %s is not in the snapshot and is revoked, so its senders drop their samples; --keep-tokens prevents that", TokenText(t), id)
+		d.warnf("token %s of tenant %s is not in the snapshot and is revoked, so any client that still uses it gets 401; --keep-tokens prevents that", TokenText(t), id)
 	}
 	for _, t := range omitted {
 		d.warnf("token %s of tenant %s is not restored, because the tenant has %d tokens", TokenText(t), id, maxTenantTokens)

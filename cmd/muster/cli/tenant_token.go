@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"encoding/json"
 	"errors"
 	"slices"
 	"strings"
@@ -43,7 +44,8 @@ func tenantToken(std stdio) *cli.Command {
 			},
 			{
 				Name: "revoke", Usage: "revoke a tenant token, and show its last use", ArgsUsage: "ID TOKEN-ID", Flags: changeFlags(),
-				Action: func(c *cli.Context) error { return revokeToken(c, std, tenantTokensPath(c), c.Args().Get(1)) },
+				Description: "TOKEN-ID may be an unambiguous name.",
+				Action:      func(c *cli.Context) error { return revokeToken(c, std, tenantTokensPath(c), c.Args().Get(1)) },
 			},
 		},
 	}
@@ -94,24 +96,37 @@ func rotateTenantToken(c *cli.Context, std stdio) error {
 	}
 	return sendAndPrint(c, std, tokenRequest(c, tenantTokensPath(c), map[string]any{"replaces": old}), func(t admin.NewTenantToken) {
 		std.createdToken(t)
-		if t.Replaces == "" {
-			return
+		printRevocation := func(id string) {
+			std.notef("  %s --dry-run\n  %[1]s\n", onSameNode(c, "muster tenant token revoke "+shell.Word(c.Args().First())+" "+id))
 		}
-		revoke := onSameNode(c, "muster tenant token revoke "+shell.Word(c.Args().First())+" "+t.Replaces)
-		std.notef("token %s is not revoked yet. Give its clients the new token, and revoke it once the dry run shows that it is idle:\n", t.Replaces)
-		std.notef("  %s --dry-run\n  %[1]s\n", revoke)
+		for _, id := range t.Earlier {
+			std.notef("token %s, which an earlier rotation replaced or created, is still valid too. Revoke it once no client needs it:\n", id)
+			printRevocation(id)
+		}
+		if t.Replaces != "" {
+			std.notef("token %s is not revoked yet. Give its clients the new token, and revoke it once the dry run shows that it is idle:\n", t.Replaces)
+			printRevocation(t.Replaces)
+		}
 	})
 }
 
 func listTenantTokens(c *cli.Context, std stdio) error {
 	tenant := c.Args().First()
-	return sendAndPrint(c, std, getRequest(tenantTokensPath(c)), func(a admin.TenantTokens) {
-		if len(a.Tokens) == 0 {
+	raw, err := sendRequest(c, getRequest(tenantTokensPath(c)))
+	if err != nil {
+		return err
+	}
+	if raw, err = ownTokensOnly(raw, tenant); err != nil {
+		return err
+	}
+	return printResponse(c, std, raw, func(a admin.TenantTokens) {
+		all := slices.Concat(a.Tokens, a.Covering)
+		if len(all) == 0 {
 			std.notef("no tokens; `muster tenant token create %s` creates one\n", tenant)
 			return
 		}
-		rows := make([][]string, 0, len(a.Tokens))
-		for _, t := range a.Tokens {
+		rows := make([][]string, 0, len(all))
+		for _, t := range all {
 			role := "tenant"
 			if t.Tenant != tenant {
 				role += " " + t.Tenant
@@ -124,10 +139,25 @@ func listTenantTokens(c *cli.Context, std stdio) error {
 	})
 }
 
-// lastUse reports when a revoked token was last used.
+// ownTokensOnly moves other tenants' tokens from Tokens, where nodes of release 0.8.0 list them, to Covering.
+func ownTokensOnly(raw []byte, tenant string) ([]byte, error) {
+	var list admin.TenantTokens
+	if err := decode(raw, &list); err != nil {
+		return nil, err
+	}
+	first := slices.IndexFunc(list.Tokens, func(t admin.Token) bool { return t.Tenant != "" && t.Tenant != tenant })
+	if first < 0 {
+		return raw, nil
+	}
+	list.Tokens, list.Covering = list.Tokens[:first], list.Tokens[first:] // the tenant's own tokens come first
+	return json.Marshal(list)
+}
+
+// lastUse reports when a revoked token and its replacement were last used. It claims a loss only if the token is still
+// writing, and never calls a revocation safe.
 func (s stdio) lastUse(c *cli.Context, id string, use admin.RevokedUse) {
 	var uses []string
-	isRecent := false
+	isRecent := map[string]bool{}
 	for _, one := range [][2]string{{"write", use.LastWrite}, {"read", use.LastRead}} {
 		at, err := time.Parse(time.RFC3339, one[1])
 		if err != nil {
@@ -135,17 +165,39 @@ func (s stdio) lastUse(c *cli.Context, id string, use admin.RevokedUse) {
 		}
 		age := max(time.Since(at), 0).Truncate(time.Second)
 		uses = append(uses, "for a "+one[0]+" "+model.Duration(age).String()+" ago ("+one[1]+")")
-		isRecent = isRecent || age < recentUse
+		isRecent[one[0]] = age < recentUse
 	}
 	if len(uses) == 0 {
 		s.printf("token %s has no recorded use\n", id)
-	} else {
-		s.printf("token %s was last used %s\n", id, strings.Join(uses, ", and "))
+		s.unknownUses(use.Missing)
+		return
+	}
+	s.printf("token %s was last used %s\n", id, strings.Join(uses, ", and "))
+	if use.Replacement != nil {
+		s.printf("its replacement %s %s\n", use.Replacement.ID, replacementText(use))
 	}
 	s.unknownUses(use.Missing)
-	if isRecent {
+	switch {
+	case use.Writing != nil && *use.Writing:
 		warn(c, "the token may still be in use: after its revocation, clients get 401, and senders drop their samples")
+	case (use.Writing == nil && isRecent["write"]) || (isRecent["read"] && (use.Replacement == nil || !use.Replacement.ReadSince)):
+		warn(c, "the token may still be in use: after its revocation, clients get 401")
+	default:
+		s.printf("a client that still has token %s, such as a nightly job, gets 401 after the revocation\n", id)
 	}
+}
+
+// replacementText compares the replacement's use with each kind of request that the revoked token was used for.
+func replacementText(use admin.RevokedUse) string {
+	verb := map[bool]string{true: "has ", false: "has not "}
+	var facts []string
+	if use.LastWrite != "" {
+		facts = append(facts, verb[use.Replacement.WroteSince]+"written since")
+	}
+	if use.LastRead != "" {
+		facts = append(facts, verb[use.Replacement.ReadSince]+"read since")
+	}
+	return strings.Join(facts, ", and ")
 }
 
 func (s stdio) unknownUses(nodes []string) {

@@ -105,6 +105,7 @@ func alsoSuffix(tenants []string) string {
 func revokeToken(c *cli.Context, std stdio, path, id string) error {
 	r := withChangeFlags(c, request{method: http.MethodDelete, path: path + "/" + url.PathEscape(id)})
 	return sendAndPrint(c, std, r, func(a admin.Revocation) {
+		id = cmp.Or(a.ID, id) // the argument may be a name
 		std.changed("revoked token "+id, a.Outcome)
 		if a.Use != nil {
 			std.lastUse(c, id, *a.Use)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/scripts/testkit/alerttest"
 )
 
@@ -47,5 +48,24 @@ func TestOnlyATokenThatExpiresWhileItWritesPages(t *testing.T) {
 		b.cli(0, shellWords(matchIn(t, b.cli(0, "cluster", "status"), `muster (tenant token revoke a \w+)`))...)
 		refuseBoth()
 		require.Equal(t, []string{"warning"}, severities(busy))
+	})
+}
+
+func TestATokenCanBeRevokedAfterTheLeaderHasRemovedIt(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		b := teamsBed(t, 1)
+		token := b.newTenantToken("a", "--ttl", "1m")
+		b.writesTeams(token, "", 204, "")
+		time.Sleep(2 * time.Minute)
+		expire := &clusterpb.Expire{TokensBeforeMs: time.Now().Add(-time.Second).UnixMilli()}
+		_, err := b.nodes[0].node.Cluster.Propose(t.Context(), &clusterpb.Command{Change: &clusterpb.Command_Expire{Expire: expire}})
+		require.NoError(t, err)
+		require.NotContains(t, b.cli(0, "tenant", "token", "list", "a"), idOfToken(token))
+		b.writesTeams(token, "", 401, "")
+		b.cli(0, "token", "revoke", idOfToken(token), "--dry-run")
+		require.Contains(t, b.alarms(0), "critical")
+		b.cli(0, "tenant", "token", "revoke", "a", idOfToken(token))
+		require.NotContains(t, b.alarms(0), "critical")
+		b.messagesOf(1, "tenant", "token", "revoke", "a", idOfToken(token))
 	})
 }

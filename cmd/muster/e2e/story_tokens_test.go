@@ -23,9 +23,10 @@ func (b *bed) listedToken(i int, tenant, token string) admin.Token {
 	b.t.Helper()
 	var list admin.TenantTokens
 	require.NoError(b.t, json.Unmarshal([]byte(b.cli(i, "tenant", "token", "list", tenant, "-o", "json")), &list))
-	at := slices.IndexFunc(list.Tokens, func(listed admin.Token) bool { return listed.ID == idOfToken(token) })
+	all := slices.Concat(list.Tokens, list.Covering)
+	at := slices.IndexFunc(all, func(listed admin.Token) bool { return listed.ID == idOfToken(token) })
 	require.GreaterOrEqual(b.t, at, 0, "%+v", list)
-	return list.Tokens[at]
+	return all[at]
 }
 
 func TestTokensHaveALastUseOnEveryNode(t *testing.T) {

@@ -240,8 +240,8 @@ function Token({ of: t, id }) {
 function Tokens({ path, id, me }) {
   const tokens = useLive(me.can('viewer') && path + '/tokens', 30000)
   return html`
-    <${Card} title="Tokens" about="credentials for its senders and readers" name="tokens"><${Loaded} of=${tokens}>${({ tokens: all, missing }) => html`
-      <div class="stack">${all.length === 0 ? html`<p class="soft">This tenant has no tokens.</p>` : html`<ul class="latest">${all.map((t) => html`<${Token} of=${t} id=${id} />`)}</ul>`}
+    <${Card} title="Tokens" about="credentials for its senders and readers" name="tokens"><${Loaded} of=${tokens}>${({ tokens: own, covering = [], missing }) => html`
+      <div class="stack">${own.length + covering.length === 0 ? html`<p class="soft">This tenant has no tokens.</p>` : html`<ul class="latest">${[...own, ...covering].map((t) => html`<${Token} of=${t} id=${id} />`)}</ul>`}
         ${missing && html`<p class="small soft">Recent uses on ${missing.join(', ')} are unknown.</p>`}
         <${Command} text=${`muster tenant token create ${shellWord(id)} > ${shellWord(id)}.token`} />
         <${Command} text=${`muster tenant token create ${shellWord(id)} --access read > ${shellWord(id + '-read.token')}`} /></div>`}<//><//>`
