@@ -208,7 +208,7 @@ func TestTheManualInSequenceLosesNoSample(t *testing.T) {
 	j.run(sectionOf(t, securePage, "Give the senders tokens"))
 	j.switchTo(j.example(securePage, "Give the senders tokens"))
 	section := sectionOf(t, securePage, "Require tokens")
-	require.Contains(t, j.run(section), matchIn(t, section, `(warning: .* last write was)`))
+	require.Contains(t, j.run(section), matchIn(t, section, `(warning: .* last such write was)`))
 	j.turnOnTLS(haproxy)
 
 	require.Contains(t, j.run(sectionOf(t, teamsPage, "Create the tenants and a token")), "url: https://")
