@@ -16,7 +16,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
-	"github.com/muster-metrics/muster/cmd/muster/export"
+	"github.com/muster-metrics/muster/cmd/muster/cli/export"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 

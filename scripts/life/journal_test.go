@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/cluster/timing"
-	"github.com/muster-metrics/muster/cmd/muster/logging"
+	"github.com/muster-metrics/muster/cmd/muster/server/logging"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/ship"
 )

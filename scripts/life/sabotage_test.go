@@ -76,11 +76,11 @@ func TestSabotageIsCaught(t *testing.T) {
 			"none", "FAILED: a label lookup from n. lacks",
 		},
 		"an export trusts its finished times": {
-			"cmd/muster/export/export.go", `if stamp.Digest != "" && stamp.Digest == p.Stamp {`, "if p.OpenMs > p.EndMs && len(p.Lost) == 0 {",
+			"cmd/muster/cli/export/export.go", `if stamp.Digest != "" && stamp.Digest == p.Stamp {`, "if p.OpenMs > p.EndMs && len(p.Lost) == 0 {",
 			"stop,stop,stop", "FAILED: a repeated export from n. differs from the ledger: .* acknowledged samples",
 		},
 		"an export trusts its blocks": {
-			"cmd/muster/export/losses.go", "case isLoss(err):", "case isLoss(err) && p.Stamp != \"\":\n\t\t\tcase isLoss(err):",
+			"cmd/muster/cli/export/losses.go", "case isLoss(err):", "case isLoss(err) && p.Stamp != \"\":\n\t\t\tcase isLoss(err):",
 			strings.Repeat("stop,", 29) + "stop", "FAILED: a repeated export from n. differs from the ledger: it reports",
 		},
 		"the shipper sees no blocks": {
@@ -157,7 +157,7 @@ func TestTheModelNeedsEachRule(t *testing.T) {
 func TestTheBucketModelNeedsEachProof(t *testing.T) {
 	for name, bug := range map[string]struct{ file, correct, broken string }{
 		"a copy skips the original's uploads": {
-			"cmd/muster/holdings/record.go", "return !r.uploaders.has(u)",
+			"ship/holdings/record.go", "return !r.uploaders.has(u)",
 			"return r.inOutage(u.Period())",
 		},
 		"a compaction of its neighbors ends a loss": {

@@ -16,7 +16,7 @@ import (
 
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/usertext"
-	"github.com/muster-metrics/muster/cmd/muster/export"
+	"github.com/muster-metrics/muster/cmd/muster/cli/export"
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/overlap"
 	"github.com/muster-metrics/muster/tsdb/blockdir"

@@ -15,7 +15,7 @@ import (
 	"github.com/urfave/cli/v2"
 	"google.golang.org/grpc/grpclog"
 
-	"github.com/muster-metrics/muster/cmd/muster/display"
+	"github.com/muster-metrics/muster/cmd/muster/cli/display"
 )
 
 // version is the version of this binary. Main sets it.

@@ -4,7 +4,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/blocks"
-	"github.com/muster-metrics/muster/cmd/muster/display"
+	"github.com/muster-metrics/muster/cmd/muster/cli/display"
 )
 
 func clusterBlocks(std stdio) *cli.Command {

@@ -8,8 +8,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/muster-metrics/muster/cmd/muster/demo"
-	"github.com/muster-metrics/muster/cmd/muster/display"
+	"github.com/muster-metrics/muster/cmd/muster/cli/demo"
+	"github.com/muster-metrics/muster/cmd/muster/cli/display"
 )
 
 func demoCommand(std stdio) *cli.Command {

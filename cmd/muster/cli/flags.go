@@ -13,7 +13,7 @@ import (
 	"github.com/xrash/smetrics"
 
 	"github.com/muster-metrics/muster/api/usertext"
-	"github.com/muster-metrics/muster/cmd/muster/fields"
+	"github.com/muster-metrics/muster/cmd/muster/cli/fields"
 )
 
 // globalFlags returns the flags that may appear anywhere on the command line.

@@ -11,7 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/usertext"
-	"github.com/muster-metrics/muster/cmd/muster/display"
+	"github.com/muster-metrics/muster/cmd/muster/cli/display"
 )
 
 // typedFlags records the facts about a command line that urfave/cli discards. sortArgs stores it in

@@ -13,7 +13,7 @@ import (
 	"github.com/muster-metrics/muster/api/cause"
 	"github.com/muster-metrics/muster/api/usertext"
 	"github.com/muster-metrics/muster/cluster/state"
-	"github.com/muster-metrics/muster/cmd/muster/display"
+	"github.com/muster-metrics/muster/cmd/muster/cli/display"
 )
 
 func queryCommand(std stdio) *cli.Command {

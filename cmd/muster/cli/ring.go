@@ -8,7 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/muster-metrics/muster/cmd/muster/migrate"
+	"github.com/muster-metrics/muster/cmd/muster/cli/migrate"
 )
 
 func ringCommand(std stdio) *cli.Command {

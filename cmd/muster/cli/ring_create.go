@@ -6,8 +6,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/muster-metrics/muster/cmd/muster/fields"
-	"github.com/muster-metrics/muster/cmd/muster/migrate"
+	"github.com/muster-metrics/muster/cmd/muster/cli/fields"
+	"github.com/muster-metrics/muster/cmd/muster/cli/migrate"
 )
 
 // ringFlags returns the flags shared by `ring create` and `ring set`. A text replaces their documented defaults.

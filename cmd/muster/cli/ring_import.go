@@ -10,8 +10,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
-	"github.com/muster-metrics/muster/cmd/muster/fields"
-	"github.com/muster-metrics/muster/cmd/muster/migrate"
+	"github.com/muster-metrics/muster/cmd/muster/cli/fields"
+	"github.com/muster-metrics/muster/cmd/muster/cli/migrate"
 )
 
 func ringImport(std stdio) *cli.Command {

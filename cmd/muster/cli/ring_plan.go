@@ -9,7 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
-	"github.com/muster-metrics/muster/cmd/muster/ringreport"
+	"github.com/muster-metrics/muster/cmd/muster/cli/ringreport"
 )
 
 func ringPlan(std stdio) *cli.Command {

@@ -9,8 +9,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
-	"github.com/muster-metrics/muster/cmd/muster/display"
-	"github.com/muster-metrics/muster/cmd/muster/migrate"
+	"github.com/muster-metrics/muster/cmd/muster/cli/display"
+	"github.com/muster-metrics/muster/cmd/muster/cli/migrate"
 )
 
 func ringShow(std stdio) *cli.Command {

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/api/admin"
-	"github.com/muster-metrics/muster/cmd/muster/migrate"
+	"github.com/muster-metrics/muster/cmd/muster/cli/migrate"
 )
 
 // TestMoveOutput checks the output for a slot move that is in progress, blocked or cancelled.

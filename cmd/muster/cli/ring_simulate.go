@@ -10,7 +10,7 @@ import (
 
 	"github.com/muster-metrics/muster/api/usertext"
 	"github.com/muster-metrics/muster/cluster/state"
-	"github.com/muster-metrics/muster/cmd/muster/ringreport"
+	"github.com/muster-metrics/muster/cmd/muster/cli/ringreport"
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/ring/simulate"
 )

@@ -11,8 +11,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
-	"github.com/muster-metrics/muster/cmd/muster/display"
-	"github.com/muster-metrics/muster/cmd/muster/fields"
+	"github.com/muster-metrics/muster/cmd/muster/cli/display"
+	"github.com/muster-metrics/muster/cmd/muster/cli/fields"
 )
 
 func rulesCommand(std stdio) *cli.Command {

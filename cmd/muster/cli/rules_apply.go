@@ -13,7 +13,7 @@ import (
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/cluster/ruler/rulefile"
 	"github.com/muster-metrics/muster/cluster/state"
-	"github.com/muster-metrics/muster/cmd/muster/display"
+	"github.com/muster-metrics/muster/cmd/muster/cli/display"
 )
 
 func rulesApply(std stdio) *cli.Command {

@@ -13,7 +13,7 @@ import (
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/rules"
 	"github.com/muster-metrics/muster/api/usertext"
-	"github.com/muster-metrics/muster/cmd/muster/backfill"
+	"github.com/muster-metrics/muster/cmd/muster/cli/rulebackfill"
 	"github.com/muster-metrics/muster/ship"
 )
 
@@ -46,7 +46,7 @@ func rulesBackfill(std stdio) *cli.Command {
 // backfillRun is a backfill, and the import of its results. Its exported fields are the JSON output.
 type backfillRun struct {
 	*importRun
-	Rules []backfill.Outcome `json:"rules"`
+	Rules []rulebackfill.Outcome `json:"rules"`
 
 	rulesPath string
 }
@@ -64,7 +64,7 @@ func (b *backfillRun) run() error {
 	defer scratch.Close()
 	defer os.RemoveAll(scratch.Name())
 	o.Dir = scratch.Name()
-	if b.Rules, err = backfill.Run(b.c.Context, o); err == nil {
+	if b.Rules, err = rulebackfill.Run(b.c.Context, o); err == nil {
 		err = b.recheck(o)
 	}
 	if err != nil {
@@ -78,14 +78,14 @@ func (b *backfillRun) run() error {
 			return err
 		}
 	}
-	for _, caveat := range backfill.Caveats(o.Rules, b.Rules) {
+	for _, caveat := range rulebackfill.Caveats(o.Rules, b.Rules) {
 		b.warn(caveat)
 	}
 	return b.print()
 }
 
 // prepare checks the flags and the bucket, and reads the rules.
-func (b *backfillRun) prepare() (o backfill.Options, err error) {
+func (b *backfillRun) prepare() (o rulebackfill.Options, err error) {
 	if b.rulesPath, err = rulesPath(b.c); err != nil {
 		return o, err
 	}
@@ -106,7 +106,7 @@ func (b *backfillRun) prepare() (o backfill.Options, err error) {
 		}
 		return o, f
 	}
-	o = backfill.Options{Client: b.cl.remote(b.Tenant), Groups: b.groupStates(), StartMs: times[0], EndMs: times[1], NowMs: b.listing.ListedMs, Notef: b.std.progress(b.c)}
+	o = rulebackfill.Options{Client: b.cl.remote(b.Tenant), Groups: b.groupStates(), StartMs: times[0], EndMs: times[1], NowMs: b.listing.ListedMs, Notef: b.std.progress(b.c)}
 	if o.StartMs < 0 || o.StartMs > o.NowMs {
 		return o, usageError(errors.New("--start must be between 1970 and now"))
 	}
@@ -114,13 +114,13 @@ func (b *backfillRun) prepare() (o backfill.Options, err error) {
 	if err != nil {
 		return o, err
 	}
-	if o.Rules, err = backfill.Plan(b.Tenant, files, listOf(b.c, "rule")); err != nil {
-		if errors.As(err, new(*backfill.RefusedError)) {
+	if o.Rules, err = rulebackfill.Plan(b.Tenant, files, listOf(b.c, "rule")); err != nil {
+		if errors.As(err, new(*rulebackfill.RefusedError)) {
 			return o, b.failure(err)
 		}
 		return o, &failure{Code: exitFailed, Text: err.Error(), Next: "see `muster rules list`, and select rules with --rule"}
 	}
-	o.Expired, err = backfill.ExpiredOf(b.listing.ExpiredMs, b.listing.Expiring, b.listing.Deletions, backfill.MarginMs)
+	o.Expired, err = rulebackfill.ExpiredOf(b.listing.ExpiredMs, b.listing.Expiring, b.listing.Deletions, rulebackfill.MarginMs)
 	if err != nil || len(o.Expired) == 0 {
 		return o, err
 	}
@@ -148,10 +148,10 @@ func (b *backfillRun) oldestPossible() (int64, error) {
 	if b.listing.Undoable {
 		err = b.cl.do(b.c.Context, request{method: http.MethodGet, path: "/api/v1/imports", query: url.Values{"tenant": {b.Tenant}}}, &all)
 	}
-	return backfill.OldestPossible(tenant, all.Imports, b.listing), err
+	return rulebackfill.OldestPossible(tenant, all.Imports, b.listing), err
 }
 
-func (b *backfillRun) ruleFiles() (files []backfill.File, _ error) {
+func (b *backfillRun) ruleFiles() (files []rulebackfill.File, _ error) {
 	all, err := fetch[admin.RuleFiles](b.c, b.rulesPath)
 	if err != nil {
 		return nil, err
@@ -161,13 +161,13 @@ func (b *backfillRun) ruleFiles() (files []backfill.File, _ error) {
 		if err != nil {
 			return nil, err
 		}
-		files = append(files, backfill.File{Namespace: file.Namespace, Text: file.Text})
+		files = append(files, rulebackfill.File{Namespace: file.Namespace, Text: file.Text})
 	}
 	return files, nil
 }
 
 // recheck reads the tenant and its rules again, and fails if the results no longer follow from them.
-func (b *backfillRun) recheck(o backfill.Options) (err error) {
+func (b *backfillRun) recheck(o rulebackfill.Options) (err error) {
 	before := b.listing.Target
 	b.listing = admin.ImportListing{}
 	if err := b.list(); err != nil {
@@ -176,14 +176,14 @@ func (b *backfillRun) recheck(o backfill.Options) (err error) {
 	if b.listing.Target.Incarnation != before.Incarnation {
 		return errors.New("the tenant was replaced during the backfill")
 	}
-	if o.Expired, err = backfill.ExpiredOf(b.listing.ExpiredMs, b.listing.Expiring, b.listing.Deletions, 0); err != nil {
+	if o.Expired, err = rulebackfill.ExpiredOf(b.listing.ExpiredMs, b.listing.Expiring, b.listing.Deletions, 0); err != nil {
 		return err
 	}
 	files, err := b.ruleFiles()
 	if err != nil {
 		return err
 	}
-	if !backfill.IsCurrent(o.Rules, files) {
+	if !rulebackfill.IsCurrent(o.Rules, files) {
 		return errors.New("the rules were changed during the backfill")
 	}
 	o.NowMs = b.listing.ListedMs

@@ -7,18 +7,18 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/muster-metrics/muster/cmd/muster/backfill"
-	"github.com/muster-metrics/muster/cmd/muster/display"
-	"github.com/muster-metrics/muster/cmd/muster/remote"
+	"github.com/muster-metrics/muster/cmd/muster/cli/display"
+	"github.com/muster-metrics/muster/cmd/muster/cli/remote"
+	"github.com/muster-metrics/muster/cmd/muster/cli/rulebackfill"
 	"github.com/muster-metrics/muster/ship/shell"
 )
 
 func (b *backfillRun) failure(err error) error {
-	expired, isExpired := errors.AsType[*backfill.ExpiredError](err)
+	expired, isExpired := errors.AsType[*rulebackfill.ExpiredError](err)
 	if isExpired && expired.Step != 0 {
 		return b.formerStepFailure(expired.Step)
 	}
-	refused, isRefused := errors.AsType[*backfill.RefusedError](err)
+	refused, isRefused := errors.AsType[*rulebackfill.RefusedError](err)
 	f := failureOf(err)
 	f.Text = "nothing was imported: " + f.Text
 	switch {
@@ -26,7 +26,7 @@ func (b *backfillRun) failure(err error) error {
 		f.Code = exitConflict
 		f.Next = cmp.Or(b.advise(expired.Alternatives...), "no time of the range can be computed: let the tenant keep these samples longer, and import them again")
 	case isRefused && len(refused.Others) > 0:
-		f.Next = "change the rule, or " + b.advise(backfill.Alternative{Rules: refused.Others})
+		f.Next = "change the rule, or " + b.advise(rulebackfill.Alternative{Rules: refused.Others})
 	case isRefused:
 		f.Next = "change the rule, or select other rules with --rule"
 	case errors.As(err, new(*remote.IncompleteError)):
@@ -38,7 +38,7 @@ func (b *backfillRun) failure(err error) error {
 }
 
 // advise returns the commands for other backfills, or "".
-func (b *backfillRun) advise(alternatives ...backfill.Alternative) string {
+func (b *backfillRun) advise(alternatives ...rulebackfill.Alternative) string {
 	var texts []string
 	for _, a := range alternatives {
 		start, names, text := b.c.String("start"), listOf(b.c, "rule"), "start later"
@@ -91,7 +91,7 @@ func (b *backfillRun) print() error {
 	switch {
 	case len(b.missing) > 0:
 		b.printText()
-	case slices.ContainsFunc(b.Rules, func(r backfill.Outcome) bool { return r.Conflicts.Count+r.Outdated.Count > 0 }):
+	case slices.ContainsFunc(b.Rules, func(r rulebackfill.Outcome) bool { return r.Conflicts.Count+r.Outdated.Count > 0 }):
 		b.std.printf("nothing was imported, but existing results disagree with their rules\n")
 	default:
 		b.std.printf("no result is missing, so nothing was imported\n")
@@ -99,7 +99,7 @@ func (b *backfillRun) print() error {
 	return nil
 }
 
-func (b *backfillRun) reportEvaluations(r backfill.Outcome) {
+func (b *backfillRun) reportEvaluations(r rulebackfill.Outcome) {
 	switch {
 	case r.Failed > 0:
 		b.warn(fmt.Sprintf("rule %q has failed at %d times, which have no results; the first is %s", r.Rule, r.Failed, r.Error))
@@ -110,8 +110,8 @@ func (b *backfillRun) reportEvaluations(r backfill.Outcome) {
 	}
 }
 
-func (b *backfillRun) reportComparison(r backfill.Outcome) {
-	during := func(f backfill.Finding) string {
+func (b *backfillRun) reportComparison(r rulebackfill.Outcome) {
+	during := func(f rulebackfill.Finding) string {
 		return fmt.Sprintf("from %s to %s", remote.TimeText(f.StartMs), remote.TimeText(f.EndMs))
 	}
 	if f := r.Conflicts; f.Count > 0 {
@@ -129,7 +129,7 @@ func (b *backfillRun) reportComparison(r backfill.Outcome) {
 	}
 }
 
-func (b *backfillRun) replacementAdvice(r backfill.Outcome, f backfill.Finding) string {
+func (b *backfillRun) replacementAdvice(r rulebackfill.Outcome, f rulebackfill.Finding) string {
 	replaced := r.ReplacementOf(f)
 	if replaced.Start.IsZero() {
 		return "Do not delete the results: their inputs are missing, or may expire before a deletion is erased. " + b.undoAdvice()

@@ -6,7 +6,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/muster-metrics/muster/cmd/muster/selftest"
+	"github.com/muster-metrics/muster/cmd/muster/cli/selftest"
 )
 
 func selftestCommand(std stdio) *cli.Command {

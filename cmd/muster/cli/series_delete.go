@@ -13,7 +13,7 @@ import (
 
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/usertext"
-	"github.com/muster-metrics/muster/cmd/muster/display"
+	"github.com/muster-metrics/muster/cmd/muster/cli/display"
 	"github.com/muster-metrics/muster/ship/shell"
 )
 

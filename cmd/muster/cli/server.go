@@ -23,10 +23,10 @@ import (
 	"github.com/muster-metrics/muster/api/tlsconfig"
 	"github.com/muster-metrics/muster/api/usertext"
 	"github.com/muster-metrics/muster/cluster/bootstrap"
-	"github.com/muster-metrics/muster/cmd/muster/datadir"
-	"github.com/muster-metrics/muster/cmd/muster/memlimit"
 	"github.com/muster-metrics/muster/cmd/muster/server"
-	"github.com/muster-metrics/muster/cmd/muster/tracing"
+	"github.com/muster-metrics/muster/cmd/muster/server/datadir"
+	"github.com/muster-metrics/muster/cmd/muster/server/memlimit"
+	"github.com/muster-metrics/muster/cmd/muster/server/tracing"
 )
 
 // serverFlags returns the flags that configure a single node. Cluster-wide options are settings in

@@ -17,9 +17,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/usertext"
-	"github.com/muster-metrics/muster/cmd/muster/display"
-	"github.com/muster-metrics/muster/cmd/muster/logging"
+	"github.com/muster-metrics/muster/cmd/muster/cli/display"
 	"github.com/muster-metrics/muster/cmd/muster/server"
+	"github.com/muster-metrics/muster/cmd/muster/server/logging"
 	"github.com/muster-metrics/muster/ship/bucket"
 )
 

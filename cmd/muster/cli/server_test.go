@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/cmd/muster/datadir"
+	"github.com/muster-metrics/muster/cmd/muster/server/datadir"
 )
 
 func TestDataDirInUse(t *testing.T) {

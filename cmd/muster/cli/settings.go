@@ -7,7 +7,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
-	"github.com/muster-metrics/muster/cmd/muster/fields"
+	"github.com/muster-metrics/muster/cmd/muster/cli/fields"
 )
 
 const settingsPath = "/api/v1/settings"

@@ -20,7 +20,7 @@ import (
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/usertext"
 	"github.com/muster-metrics/muster/cluster/state"
-	"github.com/muster-metrics/muster/cmd/muster/fields"
+	"github.com/muster-metrics/muster/cmd/muster/cli/fields"
 )
 
 // tenantApply returns `tenant apply`, which reconciles the cluster's tenants with a file. All

@@ -17,9 +17,9 @@ import (
 
 	"github.com/muster-metrics/muster/api/usertext"
 	"github.com/muster-metrics/muster/cluster/state"
-	"github.com/muster-metrics/muster/cmd/muster/display"
-	"github.com/muster-metrics/muster/cmd/muster/export"
-	"github.com/muster-metrics/muster/cmd/muster/remote"
+	"github.com/muster-metrics/muster/cmd/muster/cli/display"
+	"github.com/muster-metrics/muster/cmd/muster/cli/export"
+	"github.com/muster-metrics/muster/cmd/muster/cli/remote"
 	"github.com/muster-metrics/muster/ship/shell"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/usertext"
-	"github.com/muster-metrics/muster/cmd/muster/fields"
+	"github.com/muster-metrics/muster/cmd/muster/cli/fields"
 )
 
 func tenantRelabel(std stdio) *cli.Command {

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/api/admin"
-	"github.com/muster-metrics/muster/cmd/muster/display"
+	"github.com/muster-metrics/muster/cmd/muster/cli/display"
 )
 
 func TestControlCharactersAreShownAsText(t *testing.T) {

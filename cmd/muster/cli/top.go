@@ -17,7 +17,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/muster-metrics/muster/api/usage"
-	"github.com/muster-metrics/muster/cmd/muster/display"
+	"github.com/muster-metrics/muster/cmd/muster/cli/display"
 )
 
 func topCommand(std stdio) *cli.Command {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/cmd/muster/memlimit"
+	"github.com/muster-metrics/muster/cmd/muster/server/memlimit"
 )
 
 // yamlFile writes a file for a test and returns its name.

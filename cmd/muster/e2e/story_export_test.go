@@ -22,7 +22,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cmd/muster/cli"
-	"github.com/muster-metrics/muster/cmd/muster/export"
+	"github.com/muster-metrics/muster/cmd/muster/cli/export"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 

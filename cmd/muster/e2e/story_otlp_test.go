@@ -21,7 +21,7 @@ import (
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
 	"go.opentelemetry.io/otel/sdk/resource"
 
-	"github.com/muster-metrics/muster/cmd/muster/display"
+	"github.com/muster-metrics/muster/cmd/muster/cli/display"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 

@@ -21,7 +21,7 @@ import (
 	"github.com/golang/snappy"
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/cmd/muster/display"
+	"github.com/muster-metrics/muster/cmd/muster/cli/display"
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )

@@ -19,7 +19,7 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/ruler"
 	"github.com/muster-metrics/muster/cluster/ruler/rulefile"
-	"github.com/muster-metrics/muster/cmd/muster/backfill"
+	"github.com/muster-metrics/muster/cmd/muster/cli/rulebackfill"
 )
 
 // chainedRules has chains, a native histogram, two rules of one name, and a rule that fails while both instances run.
@@ -89,7 +89,7 @@ func managerResults(t *testing.T, db *promtsdb.DB, file string, mint, maxt int64
 type backfillOutput struct {
 	Import  uint64
 	Samples uint64 `json:"imported_samples"`
-	Rules   []backfill.Outcome
+	Rules   []rulebackfill.Outcome
 }
 
 func (b *bed) backfill(args ...string) (out backfillOutput) {

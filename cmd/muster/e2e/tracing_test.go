@@ -21,7 +21,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-metrics/muster/cmd/muster/server"
-	"github.com/muster-metrics/muster/cmd/muster/tracing"
+	"github.com/muster-metrics/muster/cmd/muster/server/tracing"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 

@@ -1,10 +1,10 @@
 package server
 
 import (
-	"github.com/muster-metrics/muster/cmd/muster/bucketwatch"
-	"github.com/muster-metrics/muster/cmd/muster/doubledseries"
-	"github.com/muster-metrics/muster/cmd/muster/evictmoved"
-	"github.com/muster-metrics/muster/cmd/muster/tenantdata"
+	"github.com/muster-metrics/muster/api/bucketwatch"
+	"github.com/muster-metrics/muster/cmd/muster/server/doubledseries"
+	"github.com/muster-metrics/muster/cmd/muster/server/evictmoved"
+	"github.com/muster-metrics/muster/cmd/muster/server/tenantdata"
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/cleaner"
 	"github.com/muster-metrics/muster/ship/compaction"

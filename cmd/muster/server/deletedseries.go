@@ -6,7 +6,7 @@ import (
 	"github.com/oklog/ulid/v2"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 
-	"github.com/muster-metrics/muster/cmd/muster/deletedseries"
+	"github.com/muster-metrics/muster/cmd/muster/server/deletedseries"
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/blockdir"

@@ -3,9 +3,9 @@ package server
 import (
 	"slices"
 
-	"github.com/muster-metrics/muster/cmd/muster/holdings"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/holdings"
 	"github.com/muster-metrics/muster/tsdb"
 )
 

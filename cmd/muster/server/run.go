@@ -10,10 +10,10 @@ import (
 
 	"github.com/muster-metrics/muster/cluster"
 	"github.com/muster-metrics/muster/cluster/bootstrap"
-	"github.com/muster-metrics/muster/cmd/muster/deletedseries"
-	"github.com/muster-metrics/muster/cmd/muster/memlimit"
-	"github.com/muster-metrics/muster/cmd/muster/servicemanager"
-	"github.com/muster-metrics/muster/cmd/muster/tenantdata"
+	"github.com/muster-metrics/muster/cmd/muster/server/deletedseries"
+	"github.com/muster-metrics/muster/cmd/muster/server/memlimit"
+	"github.com/muster-metrics/muster/cmd/muster/server/servicemanager"
+	"github.com/muster-metrics/muster/cmd/muster/server/tenantdata"
 )
 
 // Run builds a node and runs it until ctx is canceled.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
-	"github.com/muster-metrics/muster/cmd/muster/tenantdata"
+	"github.com/muster-metrics/muster/cmd/muster/server/tenantdata"
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/claim"

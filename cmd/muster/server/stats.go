@@ -9,7 +9,7 @@ import (
 	"github.com/muster-metrics/muster/api/prom"
 	"github.com/muster-metrics/muster/api/stats"
 	"github.com/muster-metrics/muster/cluster/state"
-	"github.com/muster-metrics/muster/cmd/muster/datadir"
+	"github.com/muster-metrics/muster/cmd/muster/server/datadir"
 	"github.com/muster-metrics/muster/ingest/account"
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/tsdb"

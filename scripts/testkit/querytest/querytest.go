@@ -17,7 +17,7 @@ import (
 	"github.com/muster-metrics/muster/api/prom"
 	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/cluster/state"
-	"github.com/muster-metrics/muster/cmd/muster/remote"
+	"github.com/muster-metrics/muster/cmd/muster/cli/remote"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 	"github.com/muster-metrics/muster/tsdb"
