@@ -3,6 +3,7 @@ package relabel
 import (
 	"bytes"
 
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/relabel"
 
@@ -142,7 +143,7 @@ func (s *Split) EachMetric(f func(part int, name []byte)) {
 		if s.places[n].samples == 0 {
 			continue
 		}
-		name := s.batch.Label(series, labels.MetricName)
+		name := s.batch.Label(series, model.MetricNameLabel)
 		if s.partOf[n] != previousPart || !bytes.Equal(name, previous) {
 			previous = name
 			previousPart = s.partOf[n]
