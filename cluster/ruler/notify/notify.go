@@ -6,6 +6,7 @@
 package notify
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"maps"
@@ -134,15 +135,17 @@ func (n *Notifier) maintain() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	wanted := map[destination]bool{}
-	busy := map[string]bool{} // a tenant's idle queues stay with its others, as the record that its alerts have arrived
+	// While a tenant's alerts are retried, the queues that got them too stay, as the record that they have arrived.
+	retried := map[string]time.Time{}
 	for _, q := range n.queues {
 		q.dropObsolete()
-		if q.sending || len(q.retries) > 0 {
-			busy[q.tenant] = true
+		if len(q.retries) > 0 && q.usedAt.After(retried[q.tenant]) {
+			retried[q.tenant] = q.usedAt
 		}
 	}
 	for r, q := range n.queues {
-		if !busy[q.tenant] && time.Since(q.usedAt) >= idleTimeout {
+		idle := cmp.Or(retried[q.tenant], time.Now()).Sub(q.usedAt)
+		if !q.sending && len(q.retries) == 0 && idle >= idleTimeout {
 			delete(n.queues, r)
 		} else if n.sections.has(r.destination) {
 			wanted[r.destination] = true
