@@ -13,7 +13,7 @@ import (
 // forces, because it knows when that collection starts.
 type heapMeter struct {
 	mu         sync.Mutex
-	collection uint64 // number of the last collection with an exact result
+	collection uint64 // number of the last forced collection
 	live       int64  // bytes that were live when that collection started
 }
 
@@ -26,11 +26,8 @@ type heapReading struct {
 
 // inUse implements Config.MemoryInUse.
 func (m *heapMeter) inUse(collect bool) int64 {
-	const attempts = 3 // one of Go's own collections may be running
-	for range attempts {
-		if !collect || m.collect() {
-			break
-		}
+	if collect {
+		return m.collect()
 	}
 	now := readHeap()
 	m.mu.Lock()
@@ -41,20 +38,32 @@ func (m *heapMeter) inUse(collect bool) int64 {
 	return now.live + now.overhead
 }
 
-// collect runs a garbage collection, and reports whether it was the only one. Only then were all freed objects
-// allocated before it.
-func (m *heapMeter) collect() bool {
+// collect runs a garbage collection, and returns the memory in use at its start.
+func (m *heapMeter) collect() int64 {
 	before := readHeap()
 	runtime.GC()
 	after := readHeap()
-	if after.collections != before.collections+1 {
-		return false
+	if after.collections > before.collections+1 { // one of Go's own was running, but now none has got far
+		before = after
+		runtime.GC()
+		after = readHeap()
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.collection = after.collections
-	m.live = min(before.allocated-after.freed, after.live)
-	return true
+	m.live = liveAtStart(before, after)
+	return m.live + after.overhead
+}
+
+// liveAtStart returns the bytes that were live at the start of the last collection between two readings. The result is
+// exact if that was the only one, because all freed objects were then allocated before it. Otherwise Go is collecting
+// without a pause, and each collection has seen about the same allocations.
+func liveAtStart(before, after heapReading) int64 {
+	collections := int64(after.collections - before.collections)
+	if collections > 1 {
+		return max(after.live-(after.allocated-before.allocated)/collections, 0)
+	}
+	return min(before.allocated-after.freed, after.live)
 }
 
 func readHeap() heapReading {

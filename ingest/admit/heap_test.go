@@ -43,3 +43,11 @@ func TestAForcedCollectionCountsNoGarbageThatIsAllocatedMeanwhile(t *testing.T) 
 	}
 	require.NotNil(t, list)
 }
+
+func TestCollectionsWithoutAPauseCountGrowthButNoGarbage(t *testing.T) {
+	before := heapReading{collections: 7, allocated: 5000, freed: 4300}
+	garbage := heapReading{collections: 9, allocated: 5400, freed: 4500, live: 900}
+	require.EqualValues(t, 700, liveAtStart(before, garbage))
+	growth := heapReading{collections: 9, allocated: 5400, freed: 4300, live: 1100}
+	require.EqualValues(t, 900, liveAtStart(before, growth))
+}

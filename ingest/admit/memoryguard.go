@@ -66,12 +66,14 @@ const (
 const (
 	memoryTick = 100 * time.Millisecond
 	// collectEvery is the minimum interval between forced garbage collections, which limits their
-	// cost.
+	// cost. Only a steep rise of memory use is confirmed sooner.
 	collectEvery = 2 * time.Second
 	// refusalHold covers two forced garbage collections, which confirm that a peak has ended.
 	refusalHold = 5 * time.Second
 	// collectionShare limits them to this fraction of the time while some tenants are still served.
 	collectionShare = 20
+	// confirmationShare does the same for the collections that confirm a high reading.
+	confirmationShare = 5
 	// compactPause is the pause between two rounds of compactions. It is longer than memoryTick, so that
 	// each round knows the effect of the last.
 	compactPause = 500 * time.Millisecond
@@ -204,12 +206,13 @@ func (m *memoryGuard) Check(now time.Time) {
 	if m.clearCaches != nil && used >= m.budget/16*11 {
 		m.clearCaches()
 	}
-	if m.needsCollection(now, used, was) {
+	unconfirmed := m.unconfirmed(used)
+	used -= unconfirmed
+	if m.needsCollection(now, used, unconfirmed, was) {
 		used = m.inUse(true)
 		m.collected, m.collectionTook = now, time.Since(now)
-		m.confirmed = used
 	}
-	m.confirmed = min(m.confirmed, used)
+	m.confirmed = m.lasting(used)
 	m.used.Store(used)
 	if m.tenants != nil {
 		m.writeLimit, m.wantsCollection = m.tenants.Update(used)
@@ -232,20 +235,32 @@ func (m *memoryGuard) Check(now time.Time) {
 	m.logChange(was, is, used)
 }
 
-// needsCollection reports whether the guard must collect the garbage before it acts on a reading.
-func (m *memoryGuard) needsCollection(now time.Time, used int64, was int32) bool {
-	is := m.stateFor(now, used, was)
-	if was != memoryFree && is == was {
-		return now.Sub(m.collected) >= collectEvery
+// unconfirmed returns the part of a reading that may be garbage, and on which the guard must not act yet. Three quarters
+// are the lowest threshold at which any write is refused. Above the budget, there is no time to lose.
+func (m *memoryGuard) unconfirmed(used int64) int64 {
+	lasting := m.lasting(used)
+	if lasting < m.budget/8*6 || used >= m.budget {
+		return 0
 	}
-	// Three quarters are the lowest threshold at which any write is refused. Above the budget, there is no time to lose.
-	if used < m.budget && m.lasting(used) >= m.budget/8*6 {
-		stackNoise := m.budget / 256
-		if is > was || used > m.confirmed+stackNoise {
-			return true
-		}
+	return max(lasting-m.confirmed, 0)
+}
+
+// needsCollection reports whether the guard must collect the garbage now.
+func (m *memoryGuard) needsCollection(now time.Time, used, unconfirmed int64, was int32) bool {
+	pause := now.Sub(m.collected)
+	stackNoise := m.budget / 256
+	switch {
+	case unconfirmed >= m.budget/8: // probably a flood of series
+		return true
+	case pause < collectEvery:
+		return false
+	case was != memoryFree && m.stateFor(now, used, was) == was:
+		return true
+	case unconfirmed > stackNoise || (unconfirmed > 0 && m.confirmed < m.budget/8*6):
+		return pause >= confirmationShare*m.collectionTook
+	default:
+		return m.wantsCollection && pause >= collectionShare*m.collectionTook
 	}
-	return m.wantsCollection && now.Sub(m.collected) >= max(collectEvery, collectionShare*m.collectionTook)
 }
 
 // lasting returns the part of the memory use that counts for refusals.

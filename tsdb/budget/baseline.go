@@ -72,18 +72,19 @@ func (b *baseline) setMeasured(charged, running int64, took time.Duration) {
 // lastMeasured returns the last measurement, and whether it is still valid.
 func (b *baseline) lastMeasured() (int64, bool) { return b.measured, time.Now().Before(b.validUntil) }
 
-// peaks tracks the most bytes that reads have reserved between two garbage collections.
+// peaks tracks the most bytes that reads have reserved between garbage collections.
 type peaks struct {
-	collections        uint64
-	collected, current int64 // before and since the last collection
+	collections                 uint64
+	earlier, collected, current int64 // before the second last collection, before the last, and since then
 }
 
-// asOf returns the peak before the given collection. The next peak starts at the bytes that are reserved now.
+// asOf returns the peak that the given collection may have found. A read counts for two collections after its end,
+// because the PromQL engine keeps its points in a sync.Pool. The next peak starts at the bytes that are reserved now.
 func (p *peaks) asOf(collections uint64, reserved int64) int64 {
 	if collections != p.collections {
-		*p = peaks{collections: collections, collected: p.current, current: reserved}
+		*p = peaks{collections: collections, earlier: p.collected, collected: p.current, current: reserved}
 	}
-	return p.collected
+	return max(p.earlier, p.collected)
 }
 
 // processUsage implements Usage for this process. It counts live objects, stacks and the runtime's

@@ -57,7 +57,7 @@ func TestTheParametersOfOtherRequestsAreNotMistakenForSeries(t *testing.T) {
 	})
 }
 
-func TestReadsCountUntilTheCollectionAfterTheirEnd(t *testing.T) {
+func TestReadsCountForTwoCollectionsAfterTheirEnd(t *testing.T) {
 	var collections uint64
 	m := NewMemory(256*mib, func() (uint64, int64) { return collections, 100 * mib })
 	ended, running, parameters := m.Open("a"), m.Open("b"), m.OpenParameters("b")
@@ -71,6 +71,8 @@ func TestReadsCountUntilTheCollectionAfterTheirEnd(t *testing.T) {
 	require.EqualValues(t, 29*mib, m.Collected())
 	running.Close()
 	parameters.Close()
+	collections++
+	require.EqualValues(t, 29*mib, m.Collected(), "their points may be in a pool")
 	collections++
 	require.EqualValues(t, 9*mib, m.Collected())
 	collections++
