@@ -124,20 +124,33 @@ func (c *Catalog) prune() {
 	}
 }
 
-// evict removes the least recently received metadata entries if the catalog exceeds its limits. It
-// frees an extra eighth of the limits, so that evictions are rare.
+// evict removes the least recently received entries if the catalog exceeds its limits. It removes the tenant's own
+// metadata only if that metadata alone exceeds a limit. It frees an extra eighth of a limit, so that evictions are rare.
 func (c *Catalog) evict() {
-	if c.count <= maxDescriptions && c.bytes <= maxCatalogBytes {
+	if c.isWithinLimits() {
 		return
 	}
-	for _, d := range oldestFirst(c.families) {
-		if c.count <= maxDescriptions*7/8 && c.bytes <= maxCatalogBytes*7/8 {
-			return
+	all := oldestFirst(c.families)
+	if c.bytes > maxCatalogBytes {
+		for _, d := range all {
+			if d.isRecord() && c.bytes > maxCatalogBytes*7/8 {
+				c.remove(d)
+			}
 		}
-		if !d.isRecord() || c.bytes > maxCatalogBytes*7/8 {
+	}
+	if c.isWithinLimits() {
+		return
+	}
+	isTooLarge := c.bytes > maxCatalogBytes
+	for _, d := range all {
+		if !d.isRecord() && (c.count > maxDescriptions*7/8 || isTooLarge && c.bytes > maxCatalogBytes*7/8) {
 			c.remove(d)
 		}
 	}
+}
+
+func (c *Catalog) isWithinLimits() bool {
+	return c.count <= maxDescriptions && c.bytes <= maxCatalogBytes
 }
 
 // Write stores metadata entries and appends the new entries to the file. After an error they exist
