@@ -47,6 +47,7 @@ type Ingester struct {
 	renewals       chan time.Duration // passes sample ages to Run, which asks the cluster to keep accepting samples that old before its permission expires
 	metadata       *metadataCache     // recently stored metadata
 	written        writtenCache
+	records        recordWrites
 
 	life context.Context // cancelled by Close
 	end  context.CancelFunc
@@ -145,6 +146,7 @@ func (i *Ingester) sweep() {
 	now := v.Now(i.cfg.Now())
 	i.replica.Sweep(v, now)
 	i.standbys.Sweep(now)
+	i.records.sweep()
 }
 
 // Close closes the streams to peers and waits for running appends. Close the servers that use the
@@ -152,4 +154,5 @@ func (i *Ingester) sweep() {
 func (i *Ingester) Close() {
 	i.end()
 	i.writer.Close()
+	i.records.close()
 }

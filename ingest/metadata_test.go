@@ -1,6 +1,7 @@
 package ingest
 
 import (
+	"context"
 	"errors"
 	"net/http"
 	"strings"
@@ -8,10 +9,13 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/prompb"
+	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/ingest/replica"
 	"github.com/muster-metrics/muster/ingest/view"
 	"github.com/muster-metrics/muster/ingest/wire"
 	"github.com/muster-metrics/muster/ingest/writetest"
+	"github.com/muster-metrics/muster/proto/splitmeta"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
@@ -83,4 +87,91 @@ func TestMetadataIsStoredAgainAfterAWhile(t *testing.T) {
 	if !say("t", of, t0.Add(time.Hour), m) {
 		t.Error("known, though it was not stored")
 	}
+}
+
+// hungMetadata stores samples at once, and metadata never.
+type hungMetadata struct{ replica.Storage }
+
+func (hungMetadata) AppendMetadata(ctx context.Context, _ string, _ uint64, _ []replica.Metadata) error {
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+func TestTheRecordsOfWrittenMetricsDelayNoSamples(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newBed(t, 3, func(cfg *Config) { cfg.QuorumTimeout = 0 })
+		table := writetest.Table(t, 4, 3, 3, 2, 1)
+		for _, n := range b.nodes {
+			n.stored.Storage = hungMetadata{n.storage}
+			v := b.view(n, 1, table, nil)
+			v.SplitLabel = "team"
+			v.SharedSender = func(context.Context, string) (string, bool) { return "token", true }
+			n.ing.SetView(v)
+		}
+		var took []time.Duration
+		for range 3 {
+			time.Sleep(time.Second)
+			began := time.Now()
+			b.nodes[0].mustPost(&prompb.WriteRequest{Timeseries: []prompb.TimeSeries{{
+				Labels:  []prompb.Label{{Name: "__name__", Value: "up"}},
+				Samples: []prompb.Sample{{Timestamp: now(), Value: 1}},
+			}}}, http.StatusNoContent)
+			took = append(took, time.Since(began))
+		}
+		for _, d := range took {
+			require.Less(t, d, time.Second, "%v", took)
+		}
+		require.Less(t, took[1]+took[2], recordWait, "only the first request waits")
+	})
+}
+
+func shareSender(v *view.View) {
+	v.SharedSender = func(context.Context, string) (string, bool) { return "token", true }
+}
+
+// writtenMetrics returns the metric names in the node's splitmeta.Written records.
+func (n *node) writtenMetrics() (names []string) {
+	for m := range n.storage.families() {
+		if kind, _, name := splitmeta.Parse(m.Family); kind == splitmeta.Written {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+func TestAFailedRecordIsStoredWithLaterSamples(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		n := split(t, map[string]view.Tenant{tenantID: {}}, shareSender)
+		postAfter := func(d time.Duration) {
+			time.Sleep(d)
+			n.mustPost(request(sampleAt(now(), "__name__", "up")), http.StatusNoContent)
+			time.Sleep(time.Second)
+		}
+		n.storage.set(func(s *promStorage) { s.sideData.fail = errors.New("no room") })
+		postAfter(0)
+		n.storage.set(func(s *promStorage) { s.sideData.fail = nil })
+		postAfter(0)
+		require.Empty(t, n.writtenMetrics(), "the tenant is paused")
+		postAfter(recordRetry)
+		require.Equal(t, []string{"up"}, n.writtenMetrics())
+	})
+}
+
+func TestHungWritesOfRecordsAreBounded(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		var w recordWrites
+		release := make(chan struct{})
+		hang := func() bool {
+			<-release
+			return true
+		}
+		for range maxRecordBytes / recordWriteBytes {
+			require.NotNil(t, w.start("a", 0, hang))
+		}
+		require.Nil(t, w.start("b", 0, hang))
+		close(release)
+		w.close()
+		require.Zero(t, w.bytes)
+		require.Nil(t, w.start("b", 0, hang))
+	})
 }

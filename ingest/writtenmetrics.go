@@ -6,8 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/muster-metrics/muster/ingest/pool"
 	"github.com/muster-metrics/muster/ingest/quorum"
 	"github.com/muster-metrics/muster/ingest/relabel"
@@ -54,7 +52,7 @@ func (c *writtenCache) at(now time.Time) *writtenFilter {
 }
 
 // recordWritten stores in each tenant the names of the metrics that a shared sender has written to it. A record that
-// misses its quorum is stored with the metric's next samples.
+// is skipped, misses its quorum or is lost in a crash is stored with later samples of the metric.
 func (i *Ingester) recordWritten(ctx context.Context, from splitmeta.Sender, split *relabel.Split, parts []*tenantPart) {
 	filter := i.written.at(i.cfg.Now())
 	for k, p := range parts {
@@ -90,32 +88,62 @@ type writtenKey struct {
 	revision uint64 // changes when the tenant is recreated or assigned to another ring
 }
 
+// storeWritten starts a background write of each part's new records. It waits for at most recordWait, so that a read
+// after the response normally finds the records.
 func (i *Ingester) storeWritten(ctx context.Context, from splitmeta.Sender, filter *writtenFilter, parts []*tenantPart) {
 	v := i.fence.WriteView()
-	var g errgroup.Group
-	g.SetLimit(maxTenantLookups)
+	var awaited []<-chan struct{}
 	for _, p := range parts {
 		t, known := v.Tenant(p.Tenant)
-		if len(p.newMetrics) == 0 || !known || t.Incarnation != p.tenant.Incarnation {
+		if len(p.newMetrics) == 0 || !known || t.Incarnation != p.tenant.Incarnation || i.records.isPaused(p.Tenant) {
 			continue
 		}
-		g.Go(func() error {
-			var d wire.Descriptions
-			for _, name := range p.newMetrics {
-				d.AddWritten(from, name)
+		d, hashes := encodeWritten(from, p.newMetrics)
+		request := quorum.Request{ID: p.Tenant, Tenant: t, View: v}
+		done := i.records.start(p.Tenant, 2*len(d.Frames)+len(hashes)*recordOverheadBytes, func() bool {
+			if !i.writeRecords(request, d) {
+				return false
 			}
-			frames := pool.Get(len(d.Frames))
-			defer frames.Release()
-			frames.B = append(frames.B, d.Frames...)
-			records := &wire.Batch{Frames: frames.B, Series: d.Series, Samples: len(d.Series)}
-			if len(d.Series) > 0 && i.writer.Write(ctx, quorum.Request{ID: p.Tenant, Tenant: t, View: v, Batch: records, Frames: frames}).Deferred > 0 {
-				return nil
-			}
-			for hash := range p.newMetrics {
+			for _, hash := range hashes {
 				filter.add(hash)
 			}
-			return nil
+			return true
 		})
+		if done != nil {
+			awaited = append(awaited, done)
+		}
 	}
-	_ = g.Wait()
+	ctx, cancel := context.WithTimeout(ctx, recordWait)
+	defer cancel()
+	for _, done := range awaited {
+		select {
+		case <-done:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// encodeWritten copies metric names into about maxRecordWriteBytes of records at most, and returns the names' hashes.
+func encodeWritten(from splitmeta.Sender, names map[uint64][]byte) (d wire.Descriptions, hashes []uint64) {
+	for hash, name := range names {
+		if len(d.Frames) >= maxRecordWriteBytes {
+			break
+		}
+		d.AddWritten(from, name)
+		hashes = append(hashes, hash)
+	}
+	return d, hashes
+}
+
+// writeRecords sends records to the replicas of the request's tenant, and reports whether they need no retry.
+func (i *Ingester) writeRecords(r quorum.Request, d wire.Descriptions) bool {
+	if len(d.Series) == 0 {
+		return true
+	}
+	r.Frames = pool.Get(len(d.Frames))
+	defer r.Frames.Release()
+	r.Frames.B = append(r.Frames.B, d.Frames...)
+	r.Batch = &wire.Batch{Frames: r.Frames.B, Series: d.Series, Samples: len(d.Series)}
+	return i.writer.Write(i.life, r).Deferred == 0
 }
