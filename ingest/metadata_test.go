@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/relabel"
 	"github.com/prometheus/prometheus/prompb"
 	"github.com/stretchr/testify/require"
 
@@ -173,5 +175,26 @@ func TestHungWritesOfRecordsAreBounded(t *testing.T) {
 		w.close()
 		require.Zero(t, w.bytes)
 		require.Nil(t, w.start("b", 0, hang))
+	})
+}
+
+func TestRefusedAndDroppedSeriesLeaveNoRecord(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		drop := &relabel.Config{Action: relabel.Drop, SourceLabels: model.LabelNames{"__name__"}, Regex: relabel.MustNewRegexp("dropped")}
+		n := split(t, map[string]view.Tenant{tenantID: {}, "a": {Relabel: []*relabel.Config{drop}}}, nil)
+		at := now()
+		n.mustPost(request(sampleAt(at, "__name__", "conflict", "team", "a")), http.StatusNoContent)
+		v := *n.ing.fence.Latest()
+		v.Revision++
+		shareSender(&v)
+		n.ing.SetView(&v)
+		time.Sleep(time.Minute)
+		conflict := sampleAt(at, "__name__", "conflict", "team", "a")
+		conflict.Samples[0].Value++
+		n.mustPost(request(
+			sampleAt(at, "__name__", "dropped", "team", "a"), sampleAt(at-2*time.Hour.Milliseconds(), "__name__", "old", "team", "a"),
+			conflict, sampleAt(at, "__name__", "up", "team", "a"),
+		), http.StatusBadRequest)
+		require.Equal(t, []string{"up"}, n.writtenMetrics())
 	})
 }

@@ -2,6 +2,7 @@ package relabel
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
@@ -41,6 +42,7 @@ type Part struct {
 
 	samples   int // number of samples and exemplars
 	exemplars int
+	items     int    // number of samples and exemplars that Apply has put into Batch
 	first     uint32 // index of this tenant's first series in the request
 }
 
@@ -130,18 +132,27 @@ func (s *Split) Apply(of func(part int) (wire.Limits, []*relabel.Config)) {
 		}
 		first := p.Batch.Items()
 		p.Err = copies[k].Copy(s.batch, series, ls)
-		s.places[n] = place{first: uint32(first), samples: uint32(p.Batch.Items() - first)}
+		p.items = p.Batch.Items()
+		s.places[n] = place{first: uint32(first), samples: uint32(p.items - first)}
 	}
 }
 
-// EachMetric calls f with the index in Parts and the original metric name of the series that Apply has not dropped. It
-// skips consecutive repetitions. The name points into the batch.
+// EachMetric calls f with the index in Parts and the original metric name of the series that were neither dropped nor
+// refused. It skips consecutive repetitions. The name points into the batch.
 func (s *Split) EachMetric(f func(part int, name []byte)) {
 	var previous []byte
 	var previousPart uint32
+	refused := s.refusedSamples()
 	for n, series := range s.batch.Series {
-		if s.places[n].samples == 0 {
+		at := s.places[n]
+		if at.samples == 0 {
 			continue
+		}
+		if refused != nil && refused[s.partOf[n]] != nil {
+			isAccepted := slices.Contains(refused[s.partOf[n]][at.first:at.first+at.samples], false)
+			if !isAccepted || s.batch.Kind(series) == wire.Exemplars {
+				continue
+			}
 		}
 		name := s.batch.Label(series, model.MetricNameLabel)
 		if s.partOf[n] != previousPart || !bytes.Equal(name, previous) {
@@ -150,6 +161,23 @@ func (s *Split) EachMetric(f func(part int, name []byte)) {
 			f(int(previousPart), name)
 		}
 	}
+}
+
+// refusedSamples returns, by part and place, whether the replicas refused a sample. It returns nil if no part has
+// refusals.
+func (s *Split) refusedSamples() (refused [][]bool) {
+	for k, p := range s.Parts {
+		r := p.Result
+		if r == nil || r.Refused == 0 {
+			continue
+		}
+		if refused == nil {
+			refused = make([][]bool, len(s.Parts))
+		}
+		refused[k] = make([]bool, p.items)
+		r.EachRefused(func(sample int) { refused[k][sample] = true })
+	}
+	return refused
 }
 
 // Unwritten returns the number of samples that are lost if one tenant's whole part of the request
