@@ -12,6 +12,7 @@ import (
 	"github.com/muster-metrics/muster/ingest/admit"
 	"github.com/muster-metrics/muster/ingest/quorum"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/tsdb/memory"
 )
 
 // Config configures an Ingester. The zero value is valid.
@@ -76,7 +77,7 @@ func (c Config) withDefaults() Config {
 	c.Config = c.Config.WithDefaults()
 	c.CommitTimeout = cmp.Or(c.CommitTimeout, DefaultCommitTimeout)
 	c.QuorumTimeout = cmp.Or(c.QuorumTimeout, 5*time.Second)
-	c.PeerBytes = c.Within(cmp.Or(c.PeerBytes, 128<<20), 16)
+	c.PeerBytes = c.Within(cmp.Or(c.PeerBytes, 128<<20), memory.PeerQueue)
 	c.PeerAge = cmp.Or(c.PeerAge, time.Minute)
 	c.PreviousViewWait = cmp.Or(c.PreviousViewWait, 150*time.Millisecond)
 	c.CloseWait = cmp.Or(c.CloseWait, 5*time.Second)

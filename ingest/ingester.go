@@ -21,6 +21,7 @@ import (
 	"github.com/muster-metrics/muster/ingest/tracing"
 	"github.com/muster-metrics/muster/ingest/view"
 	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/tsdb/memory"
 )
 
 // Ingester accepts writes, sends each replica its share, and stores the shares that other nodes
@@ -73,7 +74,7 @@ func New(cfg Config, storage replica.Storage, dialer peer.Dialer, ensure Ensurer
 	}, reg)
 	i.writer = quorum.New(quorum.Config{
 		Views: i.fence, Store: i.replica.Store, Dialer: dialer, Missed: cfg.Missed, NewSeries: i.Rates.ChargeNewSeries, Tracer: i.tracer,
-		Peers:         peer.Config{Streams: cfg.PeerStreams, MaxBytes: cfg.PeerBytes, TotalBytes: cfg.MemoryBudget / 4, MaxAge: cfg.PeerAge, MinInterval: cfg.MinInterval},
+		Peers:         peer.Config{Streams: cfg.PeerStreams, MaxBytes: cfg.PeerBytes, TotalBytes: memory.PeerQueues.Of(cfg.MemoryBudget), MaxAge: cfg.PeerAge, MinInterval: cfg.MinInterval},
 		QuorumTimeout: cfg.QuorumTimeout, CloseWait: cfg.CloseWait,
 	}, reg)
 	i.standbys = ha.New(ha.Config{Views: i.fence, Ask: i.writer.Ask, Commit: cfg.ChooseSenders, CommitTimeout: 2 * cfg.CommitTimeout, Now: cfg.Now, Log: log})

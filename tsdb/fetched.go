@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/index"
 
 	"github.com/muster-metrics/muster/tsdb/blockdir"
+	"github.com/muster-metrics/muster/tsdb/memory"
 )
 
 // fetchedSamples records the timestamp of each series' newest sample in blocks that were recently
@@ -54,8 +55,11 @@ func (f *fetchedSamples) load() newestSamples {
 // head.
 func (c *Config) oldestInHead() int64 { return c.Now().Add(-2 * c.BlockDuration).UnixMilli() }
 
-// maxFetched returns how many series a tenant's fetchedSamples may list, which take about 2% of the memory.
-func (c *Config) maxFetched() int { return int(cmp.Or(c.MemoryBudget, 8<<30) >> 11) }
+// maxFetched returns how many series a tenant's fetchedSamples may list.
+func (c *Config) maxFetched() int {
+	const bytesPerSeries = 32
+	return int(memory.FetchedTimestamps.Of(cmp.Or(c.MemoryBudget, 8<<30)) / bytesPerSeries)
+}
 
 // addBlock records the newest timestamp of each series in the fetched block in dir, and drops all
 // recorded timestamps older than the since argument.

@@ -11,6 +11,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/muster-metrics/muster/tsdb/concat"
+	"github.com/muster-metrics/muster/tsdb/memory"
 	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
@@ -203,7 +204,7 @@ func (t *tenant) mergePeriod(ctx context.Context, blocks []blockSpan) (merged bo
 }
 
 func (c *Config) mergeLimits() concat.Limits {
-	limits := concat.Limits{Bytes: maxMergedBytes, HeapBytes: cmp.Or(c.MemoryBudget, 8<<30) / 16}
+	limits := concat.Limits{Bytes: maxMergedBytes, HeapBytes: memory.LocalMerge.Of(cmp.Or(c.MemoryBudget, 8<<30))}
 	if c.MaxBytes > 0 { // a block is dropped as a whole
 		limits.Bytes = min(limits.Bytes, c.MaxBytes/10)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/prometheus/tsdb/wlog"
 
+	"github.com/muster-metrics/muster/tsdb/memory"
 	"github.com/muster-metrics/muster/tsdb/torn"
 )
 
@@ -165,7 +166,7 @@ func (e *engine) cutEarly(ctx context.Context) (windows int, err error) {
 // logsManyRemovedSeries reports whether a WAL replay would need much more memory than the head does. It creates all
 // series in the WAL, even those without samples to replay.
 func (e *engine) logsManyRemovedSeries() bool {
-	return e.cfg.MemoryBudget > 0 && e.counter.removedBytes.Load() > max(e.cfg.MemoryBudget/16, e.counter.bytes.Load())
+	return e.cfg.MemoryBudget > 0 && e.counter.removedBytes.Load() > max(memory.RemovedSeries.Of(e.cfg.MemoryBudget), e.counter.bytes.Load())
 }
 
 // checkpointEnd returns the time up to which checkpointAll compacts. A checkpoint keeps a removed series until it

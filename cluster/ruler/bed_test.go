@@ -242,7 +242,7 @@ func (b *bed) startNext() {
 	b.control.Apply(&clusterpb.SetEvaluators{Nodes: []string{node}})
 	ctx, kill := context.WithCancel(b.t.Context())
 	r := New(Config{
-		Node: node, State: b.control.State, Now: time.Now, Reader: b, Write: b.write, MemoryBytes: b.memoryBytes,
+		Node: node, State: b.control.State, Now: time.Now, Reader: b, Write: b.write, MemoryBytes: b.memoryBytes, OutboxBytes: b.memoryBytes / 4,
 		Ready:   func() error { return nil },
 		Barrier: func(ctx context.Context) (uint64, error) { return 0, b.enter(call{ctx: ctx, kind: "barrier"}) },
 		Admit:   newSlots(), AdmitSlow: newSlots(), Arrivals: b.arrivals,

@@ -53,9 +53,10 @@ type Config struct {
 	Admit, AdmitSlow func(ctx context.Context, tenant string) (done func(), err error)
 	// Arrivals describes the writes of a tenant's senders.
 	Arrivals *arrivals.Tracker
-	// MemoryBytes limits the results and alerts that all rules hold. Unwritten results may use a quarter more. 0 means
-	// no limit.
+	// MemoryBytes limits the results and alerts that all rules hold. 0 means no limit.
 	MemoryBytes int64
+	// OutboxBytes limits the results that wait for a retry, in addition to MemoryBytes. 0 means no limit.
+	OutboxBytes int64
 
 	Timing timing.Timing
 	Log    *slog.Logger

@@ -47,7 +47,7 @@ func New(cfg Config) *Ruler {
 	cfg.Timing = cfg.Timing.WithDefaults()
 	r := &Ruler{cfg: cfg, changes: timing.NewNotifier(), workers: map[Key]*worker{}, tenants: map[string]*tenantCache{}}
 	r.memory = memory{limit: cfg.MemoryBytes, tenants: map[string]int64{}}
-	r.outboxMemory = memory{limit: cfg.MemoryBytes / 4, tenants: map[string]int64{}}
+	r.outboxMemory = memory{limit: cfg.OutboxBytes, tenants: map[string]int64{}}
 	r.metrics = newMetrics(r)
 	return r
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/muster-metrics/muster/ingest/gate"
+	"github.com/muster-metrics/muster/tsdb/memory"
 )
 
 // Config limits the resources that writes use on a node. The zero value is valid.
@@ -28,8 +29,7 @@ type Config struct {
 	// BodyTimeout is how long a body may take to arrive. Default 1m.
 	BodyTimeout time.Duration
 	// MemoryBudget is how much memory this process may use; 0 disables the checks. It also caps the
-	// other limits: MaxRequestBytes, MaxDecodedBytes and PeerBytes at a sixteenth of the budget,
-	// InflightBytes at an eighth, and the queues of all peers together at a quarter.
+	// other limits; see the shares of writes in package memory.
 	MemoryBudget int64
 	// MemoryInUse returns the bytes of memory that this process uses, after a garbage collection if
 	// its argument is true. The default uses the Go runtime's metrics.
@@ -51,20 +51,20 @@ type Config struct {
 // WithDefaults returns c with defaults for unset fields, and with its limits capped by the memory
 // budget.
 func (c Config) WithDefaults() Config {
-	c.MaxRequestBytes = c.Within(cmp.Or(c.MaxRequestBytes, 32<<20), 16)
-	c.MaxDecodedBytes = c.Within(cmp.Or(c.MaxDecodedBytes, 128<<20), 16)
-	c.InflightBytes = max(c.Within(cmp.Or(c.InflightBytes, 256<<20), 8), c.MaxDecodedBytes)
+	c.MaxRequestBytes = c.Within(cmp.Or(c.MaxRequestBytes, 32<<20), memory.WriteRequest)
+	c.MaxDecodedBytes = c.Within(cmp.Or(c.MaxDecodedBytes, 128<<20), memory.WriteRequest)
+	c.InflightBytes = max(c.Within(cmp.Or(c.InflightBytes, 256<<20), memory.InflightWrites), c.MaxDecodedBytes)
 	c.AdmissionWait = cmp.Or(c.AdmissionWait, time.Second)
 	c.BodyTimeout = cmp.Or(c.BodyTimeout, time.Minute)
 	return c
 }
 
-// Within returns n, capped at MemoryBudget/part if there is a memory budget.
-func (c Config) Within(n, part int64) int64 {
+// Within returns n, capped at a share of the memory budget if there is a budget.
+func (c Config) Within(n int64, share memory.Fraction) int64 {
 	if c.MemoryBudget <= 0 {
 		return n
 	}
-	return min(n, c.MemoryBudget/part)
+	return min(n, share.Of(c.MemoryBudget))
 }
 
 // Admission limits the memory and CPUs that writes use. A request first reserves the size of its

@@ -2,8 +2,9 @@ package admit
 
 import (
 	"runtime"
-	"runtime/metrics"
 	"sync"
+
+	"github.com/muster-metrics/muster/tsdb/memory"
 )
 
 // heapMeter measures the memory that the Go runtime cannot release: live objects, stacks and its own data structures.
@@ -67,27 +68,6 @@ func liveAtStart(before, after heapReading) int64 {
 }
 
 func readHeap() heapReading {
-	s := []metrics.Sample{
-		{Name: "/gc/cycles/total:gc-cycles"},
-		{Name: "/gc/heap/allocs:bytes"},
-		{Name: "/gc/heap/frees:bytes"},
-		{Name: "/gc/heap/live:bytes"},
-		{Name: "/memory/classes/total:bytes"},
-		{Name: "/memory/classes/heap/objects:bytes"},
-		{Name: "/memory/classes/heap/unused:bytes"},
-		{Name: "/memory/classes/heap/free:bytes"},
-		{Name: "/memory/classes/heap/released:bytes"},
-	}
-	metrics.Read(s)
-	r := heapReading{
-		collections: s[0].Value.Uint64(),
-		allocated:   int64(s[1].Value.Uint64()),
-		freed:       int64(s[2].Value.Uint64()),
-		live:        int64(s[3].Value.Uint64()),
-		overhead:    int64(s[4].Value.Uint64()),
-	}
-	for _, heap := range s[5:] {
-		r.overhead -= int64(heap.Value.Uint64())
-	}
-	return r
+	s := memory.Read()
+	return heapReading{collections: s.Collections, allocated: s.Allocated, freed: s.Freed, live: s.Live, overhead: s.Overhead}
 }

@@ -12,16 +12,18 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/muster-metrics/muster/ingest/gate"
+	"github.com/muster-metrics/muster/tsdb/memory"
 )
 
 // memoryGuard compares this process's memory use with its budget up to ten times per second. Near the
 // budget it refuses writes before reading them, and at a higher threshold also shares from other
 // members. Refusing a share does less harm than running out of memory.
 //
-//	0 ─────── 5/8 ──────────────────────── 3/4 ───────────── 7/8 ───────── budget
-//	           late samples are compacted    writes get 503    shares too
+//	0 ─────── CompactLate ────────────────── Tight ─────────── RefuseMembers ─── budget
+//	          late samples are compacted     writes get 503    shares too
 //
-// A Throttler refuses the tenants that cause the memory use, and raises the thresholds for the other tenants.
+// Package memory defines the thresholds. A Throttler refuses the tenants that cause the memory use, and raises the
+// thresholds for the other tenants.
 //
 // Memory use is the live heap after the last garbage collection plus the runtime's overhead. The
 // rest of the budget is headroom for garbage. The collector runs more often as that headroom
@@ -32,7 +34,7 @@ import (
 // guard confirms a high reading with a collection of its own; see heapMeter.
 //
 // While it refuses requests, the guard triggers garbage collections, because an idle process would
-// not run any. Each restriction is lifted a sixteenth of the budget below its threshold. Writes are also
+// not run any. Each restriction is lifted memory.RefusalHysteresis below its threshold. Writes are also
 // accepted again after refusalHold below their limit, because a node whose series fit may never use less.
 type memoryGuard struct {
 	budget      int64 // memory budget in bytes; 0 means no limit
@@ -100,7 +102,7 @@ var (
 
 func newMemoryGuard(cfg Config, log *slog.Logger) *memoryGuard {
 	m := &memoryGuard{budget: cfg.MemoryBudget, inUse: cfg.MemoryInUse, heads: cfg.Heads, tenants: cfg.Tenants, minInterval: cfg.MinMemoryInterval, log: log}
-	m.writeLimit = m.budget / 8 * 6
+	m.writeLimit = memory.Tight.Of(m.budget)
 	m.clearCaches = cfg.ClearCaches
 	m.transient = cfg.TransientMemory
 	if m.transient == nil {
@@ -159,7 +161,7 @@ func (m *memoryGuard) Run(ctx context.Context) {
 // time, because waking up is much of an idle node's CPU time.
 func (m *memoryGuard) pause(usual time.Duration) time.Duration {
 	const fastestGrowth = 2 << 20 // bytes per millisecond
-	safe := time.Duration((m.budget/8*3-m.used.Load())/fastestGrowth) * time.Millisecond
+	safe := time.Duration((memory.Calm.Of(m.budget)-m.used.Load())/fastestGrowth) * time.Millisecond
 	return max(min(safe, time.Second), usual, m.minInterval)
 }
 
@@ -178,20 +180,20 @@ func (m *memoryGuard) runCompactions(ctx context.Context) {
 }
 
 // compact runs one round of compactions if memory use is high, and returns an estimate of the bytes
-// freed. A round frees about a thirty-second of the budget from each kind of head, or one larger head.
+// freed. A round frees about twice memory.WorthCompacting from each kind of head, or one larger head.
 func (m *memoryGuard) compact(ctx context.Context) (freed int64) {
 	since := m.refusingSince.Load()
-	if since == nil && m.used.Load() < m.budget/8*5 {
+	if since == nil && m.used.Load() < memory.CompactLate.Of(m.budget) {
 		return 0
 	}
-	worthwhile := m.budget / 64
+	worthwhile := memory.WorthCompacting.Of(m.budget)
 	repeat := func(compact func() int64) (sum int64) {
 		for n := int64(1); n > 0 && sum < 2*worthwhile && ctx.Err() == nil; sum += n {
 			n = compact()
 		}
 		return sum
 	}
-	urgent := since != nil || m.lasting(m.used.Load()) >= m.budget/8*6
+	urgent := since != nil || m.lasting(m.used.Load()) >= memory.Tight.Of(m.budget)
 	freed = repeat(func() int64 { return m.heads.CompactOutOfOrder(ctx, worthwhile, urgent) })
 	if since != nil && time.Since(*since) >= inOrderAfter {
 		freed += repeat(func() int64 { return m.heads.CompactInOrder(ctx, worthwhile) })
@@ -203,7 +205,7 @@ func (m *memoryGuard) compact(ctx context.Context) (freed int64) {
 func (m *memoryGuard) Check(now time.Time) {
 	was := m.state.Load()
 	used := m.inUse(false)
-	if m.clearCaches != nil && used >= m.budget/16*11 {
+	if m.clearCaches != nil && used >= memory.ClearCaches.Of(m.budget) {
 		m.clearCaches()
 	}
 	unconfirmed := m.unconfirmed(used)
@@ -235,11 +237,11 @@ func (m *memoryGuard) Check(now time.Time) {
 	m.logChange(was, is, used)
 }
 
-// unconfirmed returns the part of a reading that may be garbage, and on which the guard must not act yet. Three quarters
-// are the lowest threshold at which any write is refused. Above the budget, there is no time to lose.
+// unconfirmed returns the part of a reading that may be garbage, and on which the guard must not act yet. memory.Tight
+// is the lowest threshold at which any write is refused. Above the budget, there is no time to lose.
 func (m *memoryGuard) unconfirmed(used int64) int64 {
 	lasting := m.lasting(used)
-	if lasting < m.budget/8*6 || used >= m.budget {
+	if lasting < memory.Tight.Of(m.budget) || used >= m.budget {
 		return 0
 	}
 	return max(lasting-m.confirmed, 0)
@@ -248,15 +250,15 @@ func (m *memoryGuard) unconfirmed(used int64) int64 {
 // needsCollection reports whether the guard must collect the garbage now.
 func (m *memoryGuard) needsCollection(now time.Time, used, unconfirmed int64, was int32) bool {
 	pause := now.Sub(m.collected)
-	stackNoise := m.budget / 256
+	stackNoise := memory.StackNoise.Of(m.budget)
 	switch {
-	case unconfirmed >= m.budget/8: // probably a flood of series
+	case unconfirmed >= memory.SteepRise.Of(m.budget): // probably a flood of series
 		return true
 	case pause < collectEvery:
 		return false
 	case was != memoryFree && m.stateFor(now, used, was) == was:
 		return true
-	case unconfirmed > stackNoise || (unconfirmed > 0 && m.confirmed < m.budget/8*6):
+	case unconfirmed > stackNoise || (unconfirmed > 0 && m.confirmed < memory.Tight.Of(m.budget)):
 		return pause >= confirmationShare*m.collectionTook
 	default:
 		return m.wantsCollection && pause >= collectionShare*m.collectionTook
@@ -268,7 +270,7 @@ func (m *memoryGuard) lasting(used int64) int64 {
 	if used >= m.budget {
 		return used
 	}
-	return used - min(m.transient(), m.budget/4)
+	return used - min(m.transient(), memory.Transient.Of(m.budget))
 }
 
 // stateFor returns the state for the given memory use in bytes. Because of hysteresis, the result
@@ -276,8 +278,8 @@ func (m *memoryGuard) lasting(used int64) int64 {
 func (m *memoryGuard) stateFor(now time.Time, used int64, was int32) int32 {
 	lasting := m.lasting(used)
 	holds := was != memoryFree && now.Sub(m.overLimitAt) < refusalHold
-	shareLimit := max(m.budget/8*7, m.writeLimit)
-	hysteresis := m.budget / 16 // how far memory use must fall below a threshold to lift its restriction
+	shareLimit := max(memory.RefuseMembers.Of(m.budget), m.writeLimit)
+	hysteresis := memory.RefusalHysteresis.Of(m.budget)
 	switch {
 	case lasting >= shareLimit || (was == memoryFull && lasting >= shareLimit-hysteresis):
 		return memoryFull

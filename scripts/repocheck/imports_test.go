@@ -15,6 +15,9 @@ import (
 
 const module = "github.com/muster-metrics/muster"
 
+// memoryPackage divides the memory budget and measures the process.
+const memoryPackage = "tsdb/memory"
+
 // imports maps each top-level directory to the directories of this module that it may import,
 // following the layers in ARCHITECTURE.md.
 var imports = map[string][]string{
@@ -23,7 +26,7 @@ var imports = map[string][]string{
 	"docs":    {},
 	"ship":    {"cluster", "tsdb", "ring", "proto"},
 	"cluster": {"tsdb", "ring", "proto"},
-	"ingest":  {"ring", "proto"},
+	"ingest":  {"ring", "proto", memoryPackage},
 	"ring":    {},
 	"proto":   {},
 	"tsdb":    {},
@@ -81,6 +84,32 @@ func TestImportsRunDownwards(t *testing.T) {
 	if files < 5 {
 		t.Fatalf("read %d files: this test looks at the wrong place", files)
 	}
+}
+
+// TestOnePackageMeasuresMemory keeps a single formula for the memory use of the process. That package must be a leaf,
+// because ingest would otherwise depend on the storage.
+func TestOnePackageMeasuresMemory(t *testing.T) {
+	t.Chdir(root)
+	walk(t, func(path string) {
+		path = filepath.ToSlash(path)
+		if !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") || strings.HasPrefix(path, "scripts/") {
+			return
+		}
+		f, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.ImportsOnly)
+		if err != nil {
+			t.Fatal(err)
+		}
+		inMemoryPackage := strings.HasPrefix(path, memoryPackage+"/")
+		for _, spec := range f.Imports {
+			name, _ := strconv.Unquote(spec.Path.Value)
+			if inMemoryPackage && strings.HasPrefix(name, module+"/") {
+				t.Errorf("%s imports %s, but %s must import no package of this module", path, name, memoryPackage)
+			}
+			if !inMemoryPackage && name == "runtime/metrics" {
+				t.Errorf("%s imports runtime/metrics: use %s instead", path, memoryPackage)
+			}
+		}
+	})
 }
 
 // TestImportsOfRingDoNotLetRepairCountReplicas leaves all quorum arithmetic to cluster/coverage, so

@@ -1,8 +1,9 @@
 package blockdir
 
 import (
-	"runtime/metrics"
 	"sync"
+
+	"github.com/muster-metrics/muster/tsdb/memory"
 )
 
 const (
@@ -38,20 +39,14 @@ func (m *writingMemory) add(bytes int64, collections uint64) int64 {
 	return m.collected
 }
 
-func collections() uint64 {
-	s := []metrics.Sample{{Name: "/gc/cycles/total:gc-cycles"}}
-	metrics.Read(s)
-	return s[0].Value.Uint64()
-}
-
 // StartWriting records that a block of the given number of head series is being written, until end is called. end may
 // be called repeatedly.
 func StartWriting(headSeries uint64) (end func()) {
 	bytes := bufferBytes + seriesBytes*int64(headSeries)
-	writing.add(bytes, collections())
-	return sync.OnceFunc(func() { writing.add(-bytes, collections()) })
+	writing.add(bytes, memory.Collections())
+	return sync.OnceFunc(func() { writing.add(-bytes, memory.Collections()) })
 }
 
 // WritingBytes estimates the part of the live heap, as of the last garbage collection, that belongs to the writers of
 // blocks.
-func WritingBytes() int64 { return writing.add(0, collections()) }
+func WritingBytes() int64 { return writing.add(0, memory.Collections()) }

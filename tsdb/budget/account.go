@@ -4,6 +4,8 @@ import (
 	"errors"
 	"sync"
 	"sync/atomic"
+
+	"github.com/muster-metrics/muster/tsdb/memory"
 )
 
 // accountStep is the minimum that an account reserves at once, so that small charges avoid the
@@ -107,7 +109,7 @@ func (a *Account) SetFallback(has bool) { a.hasFallback.Store(has) }
 
 // Borrow charges n bytes for an optional optimization, such as a read-ahead buffer, and reports
 // whether it succeeded. It succeeds only if no query is waiting and all reads together then use at
-// most an eighth of their budget. A failure is not counted as a refused read.
+// most memory.Borrowing. A failure is not counted as a refused read.
 func (a *Account) Borrow(n int64) bool {
 	if a == nil {
 		return true
@@ -118,7 +120,7 @@ func (a *Account) Borrow(n int64) bool {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		size := max(a.reserved, a.charged+n)
-		if len(m.queue.waiting) > 0 || m.charged+n > m.parts(allReads.most)/8 || !m.fitsNode(a, size) {
+		if len(m.queue.waiting) > 0 || m.charged+n > m.parts(memory.Borrowing) || !m.fitsNode(a, size) {
 			return false
 		}
 		m.resize(a, size)

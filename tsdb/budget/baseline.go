@@ -2,8 +2,9 @@ package budget
 
 import (
 	"runtime"
-	"runtime/metrics"
 	"time"
+
+	"github.com/muster-metrics/muster/tsdb/memory"
 )
 
 const (
@@ -87,22 +88,8 @@ func (p *peaks) asOf(collections uint64, reserved int64) int64 {
 	return max(p.earlier, p.collected)
 }
 
-// processUsage implements Usage for this process. It counts live objects, stacks and the runtime's
-// own memory.
+// processUsage implements Usage for this process.
 func processUsage() (collections uint64, bytes int64) {
-	s := []metrics.Sample{
-		{Name: "/gc/cycles/total:gc-cycles"},
-		{Name: "/gc/heap/live:bytes"},
-		{Name: "/memory/classes/total:bytes"},
-		{Name: "/memory/classes/heap/objects:bytes"},
-		{Name: "/memory/classes/heap/unused:bytes"},
-		{Name: "/memory/classes/heap/free:bytes"},
-		{Name: "/memory/classes/heap/released:bytes"},
-	}
-	metrics.Read(s)
-	bytes = int64(s[1].Value.Uint64() + s[2].Value.Uint64())
-	for _, heap := range s[3:] {
-		bytes -= int64(heap.Value.Uint64())
-	}
-	return s[0].Value.Uint64(), bytes
+	s := memory.Read()
+	return s.Collections, s.InUse()
 }

@@ -8,11 +8,11 @@
 // Account.Querier charges for lookups in a TSDB index. Only heap memory is charged: bulk data goes
 // to a temporary file (Account.Spill).
 //
-// As the process uses more of the node's budget, requests are limited in this order:
+// As the process uses more of the node's budget, requests are limited in this order (see package memory):
 //
-//	above 5/8   queries wait
-//	above 3/4   writes get 503, not counting the memory of reads (Memory.Collected)
-//	above 7/8   replicated writes are refused too
+//	LimitLargeReads   queries wait
+//	Tight             writes get 503, not counting the memory of reads (Memory.Collected)
+//	RefuseMembers     replicated writes are refused too
 //
 // A read charges for memory before using it, and a charge never blocks. If the read could not fit
 // even alone, the error suggests how to make the request smaller. Otherwise the error is ErrBusy: a

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/muster-metrics/muster/tsdb/memory"
 )
 
 var (
@@ -17,30 +19,21 @@ var (
 	errSpillBusy = fmt.Errorf("%w: other queries use the disk space for temporary files: retry later", ErrBusy)
 )
 
-const (
-	// smallRead is the size in bytes up to which a read neither queues nor counts against its
-	// tenant's share. A heavy query therefore blocks neither the light queries of the same dashboard
-	// nor reads from other members, which hold three copies of one message at a time.
-	smallRead = 4 << 20
+// smallRead is the size in bytes up to which a read neither queues nor counts against its
+// tenant's share. A heavy query therefore blocks neither the light queries of the same dashboard
+// nor reads from other members, which hold three copies of one message at a time.
+const smallRead = 4 << 20
 
-	// Limits in 64ths of the node's budget. All writes are refused once the process uses 48, or with several
-	// tenants 50, 56 or 74 (see package throttle). ARCHITECTURE.md lists all shares and thresholds.
-	perTenantParts  = 16 // the large reads of one tenant, and therefore also a single read
-	parametersParts = 8  // the parameters of all requests
-	smallParts      = 1  // always available to small reads, whatever the large reads hold
-	resultParts     = 2  // cached query results
-)
-
-// pool holds the limits of a class of reads, in 64ths of the node's budget.
+// pool holds the limits of a class of reads.
 type pool struct {
-	most    int64 // limit on a node that is otherwise empty
-	process int64 // memory use of the process up to which the reads may grow
-	least   int64 // always available, so that a node that is full of series can still be queried
+	most    memory.Fraction // limit on a node that is otherwise empty
+	process memory.Fraction // memory use of the process up to which the reads may grow
+	least   memory.Fraction // always available, so that a node that is full of series can still be queried
 }
 
 var (
-	allReads   = pool{most: 32, process: 44, least: 3}
-	largeReads = pool{most: 28, process: 40, least: 2} // leaves room for small reads
+	allReads   = pool{most: memory.AllReads, process: memory.LimitAllReads, least: memory.MinAllReads}
+	largeReads = pool{most: memory.LargeReads, process: memory.LimitLargeReads, least: memory.MinLargeReads}
 )
 
 // Memory is the part of a node's memory budget that reads may use. The zero value and a nil Memory
@@ -71,15 +64,15 @@ func NewMemory(budget int64, usage Usage) *Memory {
 
 func (m *Memory) unlimited() bool { return m == nil || m.budget <= 0 }
 
-// parts returns n 64ths of the budget, in bytes.
-func (m *Memory) parts(n int64) int64 { return m.budget / 64 * n }
+// parts returns a fraction of the budget, in bytes.
+func (m *Memory) parts(f memory.Fraction) int64 { return f.Of(m.budget) }
 
 // MaxPerRead returns the maximum number of bytes that one read can charge; 0 means no limit.
 func (m *Memory) MaxPerRead() int64 {
 	if m.unlimited() {
 		return 0
 	}
-	return m.parts(perTenantParts)
+	return m.parts(memory.TenantReads)
 }
 
 // ResultCacheSize returns the number of bytes that cached query results may use, which is limited even without a budget.
@@ -87,7 +80,7 @@ func (m *Memory) ResultCacheSize() int64 {
 	if m.unlimited() {
 		return 256 << 20
 	}
-	return m.parts(resultParts)
+	return m.parts(memory.ResultCache)
 }
 
 // Used returns the bytes currently charged by all reads, and the number of reads refused so far.
@@ -204,7 +197,7 @@ func (m *Memory) checkAlone(size int64) error {
 
 // checkParameters lets a tenant's parameters use as much memory as then remains free for other tenants.
 func (m *Memory) checkParameters(a *Account, size int64) error {
-	switch limit, n := m.parts(parametersParts), size-a.reserved; {
+	switch limit, n := m.parts(memory.Parameters), size-a.reserved; {
 	case size > limit/2:
 		return fmt.Errorf("%w: its parameters need more than %d MiB: send shorter selectors, or give the node a larger --memory-budget", ErrMemory, limit/2>>20)
 	case m.parametersOf[a.tenant]+n > limit-m.parameters-n:
@@ -227,7 +220,7 @@ func (m *Memory) fitsTenant(a *Account, size int64) bool {
 func (m *Memory) fitsNode(a *Account, size int64) bool {
 	base, total := m.baseline(), m.charged-a.reserved+size
 	if size <= smallRead {
-		return total-m.large <= m.parts(smallParts) || total <= m.room(allReads, base)
+		return total-m.large <= m.parts(memory.MinSmallReads) || total <= m.room(allReads, base)
 	}
 	return total <= m.room(allReads, base) && m.large-largePart(a.reserved)+size <= m.room(largeReads, base)
 }

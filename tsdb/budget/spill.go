@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/muster-metrics/muster/tsdb/memory"
 )
 
 // SpillConfig configures the temporary files in which reads keep bulk data instead of in the heap.
@@ -42,8 +44,8 @@ func (m *Memory) SpillTo(cfg SpillConfig) {
 func (m *Memory) Spilled() int64 { return m.spilled.Load() }
 
 // ShouldSpill reports whether n bytes that the read keeps until its end belong in its spill file.
-// If not, it counts them as kept in the heap, and the caller charges them. A read keeps a sixteenth
-// of its maximum size in the heap, so that most reads never create the file.
+// If not, it counts them as kept in the heap, and the caller charges them. A read keeps
+// memory.QueryChunks in the heap, so that most reads never create the file.
 func (a *Account) ShouldSpill(n int) bool {
 	if a == nil || a.memory.unlimited() || a.memory.spill.Dir == "" {
 		return false
@@ -51,7 +53,7 @@ func (a *Account) ShouldSpill(n int) bool {
 	s := &a.spill
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if n >= minSpill && !s.failed && s.inHeap+int64(n) > a.memory.MaxPerRead()/16 {
+	if n >= minSpill && !s.failed && s.inHeap+int64(n) > a.memory.parts(memory.QueryChunks) {
 		return true
 	}
 	s.inHeap += int64(n)
@@ -60,7 +62,7 @@ func (a *Account) ShouldSpill(n int) bool {
 
 // Spill copies data to the read's spill file. The copy is read-only, needs no charge, and is valid
 // until the account is closed. Spill returns nil if the disk has no space or fails, or if the file
-// has reached twice the node's memory budget; the caller then keeps the data in the heap.
+// has reached memory.SpillFile; the caller then keeps the data in the heap.
 func (a *Account) Spill(data []byte) []byte {
 	s := &a.spill
 	s.mu.Lock()
@@ -108,7 +110,7 @@ var (
 
 // grow adds a segment of at least n bytes, and creates the file if necessary.
 func (s *spillFile) grow(m *Memory, n int) (err error) {
-	if s.size >= 2*m.budget {
+	if s.size >= m.parts(memory.SpillFile) {
 		return errSpillLimit
 	}
 	n = (n + segmentBytes - 1) / segmentBytes * segmentBytes

@@ -8,6 +8,15 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/tsdb/memory"
+)
+
+// Levels of memory use, in 64ths of the budget.
+const (
+	criticalParts = int64(memory.Critical)
+	isolatedParts = int64(memory.RefuseWithCause)
+	allParts      = 64
 )
 
 // sixtyFourth is that part of a steppedNode's budget.

@@ -3,6 +3,8 @@ package throttle
 import (
 	"context"
 	"time"
+
+	"github.com/muster-metrics/muster/tsdb/memory"
 )
 
 const (
@@ -86,9 +88,9 @@ func (g *Governor) formerCause(now time.Time) *Tenant {
 	if !lasts && !p.critical || g.isFreeing(now) || len(g.published.Load().stopped) > 0 {
 		return nil
 	}
-	lastResort := lasts && p.used >= g.parts(sharedParts-1)
+	lastResort := lasts && p.used >= g.parts(memory.CompactLargest)
 	return g.mostGrown(func(t *Tenant) bool {
-		qualifies := t.excess() >= g.parts(burstParts) || lastResort && t.size.Bytes >= p.used/4
+		qualifies := t.excess() >= g.parts(memory.Allowance) || lastResort && t.size.Bytes >= p.used/4
 		return qualifies && now.Sub(t.compactedAt) >= unthrottledPause
 	})
 }

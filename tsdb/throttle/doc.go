@@ -4,10 +4,10 @@
 // A tenant is growing if its head is clearly larger than its usual size (history.go). Only such a
 // tenant, or one with a backlog of late samples, is ever throttled. By the node's memory use:
 //
-//	from 1/2   a growing tenant has an allowance for further growth, which refills slowly.
-//	           New series beyond it are refused. Ordinary churn never uses it up.
-//	from 3/4   allowances no longer refill. A tenant that has used up its allowance, or has a backlog,
-//	           is stopped: all of its writes are refused. The other tenants continue.
+//	from LimitGrowth   a growing tenant has an allowance for further growth, which refills slowly.
+//	                   New series beyond it are refused. Ordinary churn never uses it up.
+//	from Tight         allowances no longer refill. A tenant that has used up its allowance, or has a backlog,
+//	                   is stopped: all of its writes are refused. The other tenants continue.
 //
 // After a minute, the head of a tenant that was stopped for its growth is compacted. The tenant is then
 // confined for a while: it gets no allowance, and its head is compacted whenever it is refused. That
@@ -19,8 +19,8 @@
 // # Sizes
 //
 // A tenant's usual size is its largest memory use of the last three hours, including labels and histogram buckets. A
-// new size counts after an hour, or sooner if the tenant has settled at it below 3/8 of the budget or after a slot
-// move. A tenant is growing if it exceeds its usual size by 1/64 to 3/64 of the budget, depending on the free memory.
+// new size counts after an hour, or sooner if the tenant has settled at it below memory.Calm or after a slot
+// move. A tenant is growing if it exceeds its usual size by one to three times memory.Allowance, depending on the free memory.
 // Series that return after a compaction, or arrive within five minutes of a slot move, need no allowance.
-// ARCHITECTURE.md lists all thresholds.
+// Package memory defines all thresholds.
 package throttle

@@ -3,28 +3,11 @@ package throttle
 import (
 	"cmp"
 	"log/slog"
-	"runtime/metrics"
 	"sync"
 	"sync/atomic"
 	"time"
-)
 
-// Levels of memory use, in 64ths of the budget.
-const (
-	calmParts     = 24 // below this, a tenant's size becomes usual at once
-	ceilingParts  = 32 // from here, growth needs an allowance; large queries have another 8 parts
-	tightParts    = 48 // from here, tenants are stopped, or all writes are refused if there is only one tenant
-	sharedParts   = 50 // all writes are refused if no tenant is the cause; the margin lets one stand out
-	criticalParts = 52 // from here, smaller causes count too, and compactions do not wait
-	isolatedParts = 56 // all writes are refused unless a tenant is stopped, and all growth needs an allowance
-	allParts      = 64
-	// compactingParts applies while a tenant is stopped. Its compaction needs up to a third of the head's memory before
-	// it frees any, and refusing the other tenants would not lower that. With the default budget, the machine has 80 parts.
-	compactingParts = 74
-
-	readParts   = 16 // the most memory of queries that is ignored
-	burstParts  = 1  // the largest allowance, and the smallest growth that counts
-	refillParts = 2  // per minute, so that a tenant gets from ceilingParts to tightParts in eight minutes
+	"github.com/muster-metrics/muster/tsdb/memory"
 )
 
 const (
@@ -85,7 +68,7 @@ type pressure struct {
 	tight, critical bool
 	blames          bool // whether a tenant is being refused for its growth
 	used            int64
-	// Free memory below ceilingParts, tightParts and criticalParts.
+	// Free memory below memory.LimitGrowth, memory.Tight and memory.Critical.
 	belowCeiling, belowTight, belowCritical int64
 
 	tolerance int64 // growth beyond the usual size that needs no allowance
@@ -103,7 +86,7 @@ type totals struct {
 func New(cfg Config) *Governor {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	if cfg.Collections == nil {
-		cfg.Collections = runtimeCollections
+		cfg.Collections = memory.Collections
 	}
 	g := &Governor{cfg: cfg, tenants: map[string]*Tenant{}, updatedAt: time.Now()}
 	g.published.Store(&decisions{})
@@ -111,21 +94,15 @@ func New(cfg Config) *Governor {
 	return g
 }
 
-func runtimeCollections() uint64 {
-	s := []metrics.Sample{{Name: "/gc/cycles/total:gc-cycles"}}
-	metrics.Read(s)
-	return s[0].Value.Uint64()
-}
-
-func (g *Governor) parts(n int64) int64 { return g.cfg.Budget / allParts * n }
+func (g *Governor) parts(f memory.Fraction) int64 { return f.Of(g.cfg.Budget) }
 
 // refill returns the growth in bytes that an allowance permits in the given time.
 func (g *Governor) refill(d time.Duration) int64 {
-	return int64(float64(g.parts(refillParts)) * d.Minutes())
+	return int64(float64(g.parts(memory.AllowancePerMinute)) * d.Minutes())
 }
 
 // negligible returns a size that never matters.
-func (g *Governor) negligible() int64 { return max(g.cfg.Budget/1024, 1) }
+func (g *Governor) negligible() int64 { return max(g.parts(memory.Negligible), 1) }
 
 // smallBacklog returns the least memory of late samples that can be a cause. It is low because the estimate
 // omits the overhead of each series' first late sample.
@@ -178,7 +155,7 @@ func (g *Governor) shareAfterReplay(opened *Tenant) {
 }
 
 func (g *Governor) add(name string, usual int64) *Tenant {
-	t := &Tenant{governor: g, name: name, usual: usual, allowance: g.parts(burstParts)}
+	t := &Tenant{governor: g, name: name, usual: usual, allowance: g.parts(memory.Allowance)}
 	t.history.record(usual, true, 0)
 	g.tenants[name] = t
 	return t
@@ -192,7 +169,7 @@ func (g *Governor) Update(used int64) (writeLimit int64, collect bool) {
 	defer g.mu.Unlock()
 	now := time.Now()
 	elapsed := now.Sub(g.updatedAt)
-	if elapsed < min(time.Duration(len(g.tenants)/100)*pausePerHundred, time.Second) && max(used, g.pressure.used)+g.uncollected < g.parts(calmParts) {
+	if elapsed < min(time.Duration(len(g.tenants)/100)*pausePerHundred, time.Second) && max(used, g.pressure.used)+g.uncollected < g.parts(memory.Calm) {
 		return g.writeLimit(now), false
 	}
 	g.updatedAt = now
@@ -200,7 +177,7 @@ func (g *Governor) Update(used int64) (writeLimit int64, collect bool) {
 	sum := g.measure(now)
 	base := max(used-reads+g.uncollected, sum.bytes)
 	if used < g.cfg.Budget { // within the budget, queries stop no tenant
-		used -= min(reads, g.parts(readParts))
+		used -= min(reads, g.parts(memory.Transient))
 	}
 	p := g.pressureOf(now, used, base, sum)
 	if !g.pressure.tight {
@@ -208,7 +185,7 @@ func (g *Governor) Update(used int64) (writeLimit int64, collect bool) {
 	}
 	g.pressure = p
 	for name, t := range g.tenants {
-		t.age(now, base < g.parts(calmParts), elapsed)
+		t.age(now, base < g.parts(memory.Calm), elapsed)
 		if !p.tight {
 			t.allowance = min(t.allowance+g.refill(elapsed), p.burst)
 		}
@@ -218,14 +195,14 @@ func (g *Governor) Update(used int64) (writeLimit int64, collect bool) {
 			delete(g.tenants, name)
 		}
 	}
-	if sum.largestExcess >= g.parts(burstParts) || sum.largestBacklog >= g.smallBacklog() || sum.isCrowd() {
+	if sum.largestExcess >= g.parts(memory.Allowance) || sum.largestBacklog >= g.smallBacklog() || sum.isCrowd() {
 		g.causedAt = now
 	}
 	d := g.publish(now, sum)
 	if len(d.stopped) > 0 {
 		g.stoppedAt = now
 	}
-	collect = len(d.stopped) > 0 || p.shared && !p.tight && used+g.uncollected >= g.parts(tightParts)
+	collect = len(d.stopped) > 0 || p.shared && !p.tight && used+g.uncollected >= g.parts(memory.Tight)
 	return g.writeLimit(now), collect && !g.compacting
 }
 
@@ -260,22 +237,22 @@ func (s totals) isCrowd() bool { return s.excess > 4*s.largestExcess }
 func (g *Governor) pressureOf(now time.Time, used, base int64, sum totals) pressure {
 	p := pressure{
 		shared:        sum.active > 1,
-		tight:         used >= g.parts(tightParts) || g.pressure.tight && used >= g.parts(tightParts-1),
-		critical:      used >= g.parts(criticalParts) && !g.isFreeing(now),
-		belowCeiling:  max(g.parts(ceilingParts)-base, 0),
-		belowTight:    max(g.parts(tightParts)-base, 0),
-		belowCritical: max(g.parts(criticalParts)-base, 0),
+		tight:         used >= g.parts(memory.Tight) || g.pressure.tight && used >= g.parts(memory.Tight-memory.TightHysteresis),
+		critical:      used >= g.parts(memory.Critical) && !g.isFreeing(now),
+		belowCeiling:  max(g.parts(memory.LimitGrowth)-base, 0),
+		belowTight:    max(g.parts(memory.Tight)-base, 0),
+		belowCritical: max(g.parts(memory.Critical)-base, 0),
 		blames:        sum.blamed > 0,
 		used:          used,
-		tolerance:     max(g.parts(burstParts), (g.parts(isolatedParts)-base)/8),
-		burst:         g.parts(burstParts),
-		backlog:       max(g.parts(burstParts), sum.largestBacklog/4),
+		tolerance:     max(g.parts(memory.Allowance), (g.parts(memory.RefuseWithCause)-base)/8),
+		burst:         g.parts(memory.Allowance),
+		backlog:       max(g.parts(memory.Allowance), sum.largestBacklog/4),
 	}
 	if p.critical && !p.blames {
 		p.backlog = max(g.smallBacklog(), sum.largestBacklog/4)
 	}
-	if used >= g.parts(criticalParts) && sum.isCrowd() { // the tenants share half of the remaining memory
-		p.burst = g.parts(isolatedParts-criticalParts) / 2 / sum.grown
+	if used >= g.parts(memory.Critical) && sum.isCrowd() { // the tenants share half of the remaining memory
+		p.burst = g.parts(memory.RefuseWithCause-memory.Critical) / 2 / sum.grown
 		p.tolerance = p.burst
 	}
 	return p
@@ -289,12 +266,12 @@ func (g *Governor) isFreeing(now time.Time) bool {
 func (g *Governor) writeLimit(now time.Time) int64 {
 	switch {
 	case !g.pressure.shared:
-		return g.parts(tightParts)
+		return g.parts(memory.Tight)
 	case g.isFreeing(now) || now.Sub(g.stoppedAt) < collectedWithin:
-		return g.parts(compactingParts)
+		return g.parts(memory.RefuseWhileFreeing)
 	case now.Sub(g.causedAt) < collectedWithin:
-		return g.parts(isolatedParts)
+		return g.parts(memory.RefuseWithCause)
 	default:
-		return g.parts(sharedParts)
+		return g.parts(memory.RefuseWithoutCause)
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"math"
 	"sync/atomic"
 	"time"
+
+	"github.com/muster-metrics/muster/tsdb/memory"
 )
 
 // A Head is the in-memory part of a tenant's storage.
@@ -109,7 +111,7 @@ func (t *Tenant) measure(now time.Time) (grown int64) {
 	t.allowance -= max(t.size.Bytes-t.free, 0)
 	if t.arrived.Swap(false) {
 		t.arrivedAt = now
-		t.allowance = t.governor.parts(burstParts)
+		t.allowance = t.governor.parts(memory.Allowance)
 	}
 	if t.refused.Swap(false) {
 		t.refusedAt, t.arrivedAt = now, time.Time{}
@@ -126,7 +128,7 @@ func (t *Tenant) measure(now time.Time) (grown int64) {
 // age adds the current size to the history, which is frozen while the tenant is throttled. A size becomes usual at
 // once if memory is plentiful or a slot move has ended, but not in the middle of fast growth.
 func (t *Tenant) age(now time.Time, calm bool, elapsed time.Duration) {
-	burst := t.governor.parts(burstParts)
+	burst := t.governor.parts(memory.Allowance)
 	t.surge = min(max(t.surge-t.governor.refill(elapsed), 0), burst*3/2)
 	if !t.arrivedAt.IsZero() && now.Sub(t.arrivedAt) >= ArrivalTime {
 		t.arrivedAt, calm = time.Time{}, true
@@ -161,7 +163,7 @@ func (t *Tenant) setLimits(now time.Time, p pressure) {
 	size := t.size.Bytes
 	t.allowance = min(t.allowance, p.burst)
 	t.free = max(t.usual+p.tolerance, size+p.belowCeiling)
-	if p.used >= t.governor.parts(isolatedParts) {
+	if p.used >= t.governor.parts(memory.RefuseWithCause) {
 		t.free = size
 	}
 	if t.IsConfined() {

@@ -19,6 +19,7 @@ import (
 	"github.com/muster-metrics/muster/ship/reader"
 	"github.com/muster-metrics/muster/ship/recheck"
 	"github.com/muster-metrics/muster/ship/stall"
+	"github.com/muster-metrics/muster/tsdb/memory"
 	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
@@ -109,7 +110,7 @@ func (n *Node) newBlockReader(from objstore.Bucket, reg prometheus.Registerer) *
 		Reg:      reg,
 		Limits: reader.Usage{
 			Disk:  cmp.Or(n.cfg.BucketCacheBytes, min(defaultCacheBytes, oslimit.DiskBytes(n.cfg.DataDir)/10)),
-			Heap:  cmp.Or(n.cfg.MemoryBudget, math.MaxInt64) / 16,
+			Heap:  memory.BucketIndexes.Of(cmp.Or(n.cfg.MemoryBudget, math.MaxInt64)),
 			Files: min(maxFiles, cmp.Or(n.processLimits.Usage().MaxDescriptors/8, maxFiles)),
 		},
 	})

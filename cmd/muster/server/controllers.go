@@ -8,6 +8,7 @@ import (
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/cleaner"
 	"github.com/muster-metrics/muster/ship/compaction"
+	"github.com/muster-metrics/muster/tsdb/memory"
 )
 
 // newControllers builds the background loops that act on control state changes.
@@ -74,7 +75,7 @@ func (n *Node) newBucketControllers(b *Bucket, purge cleaner.Config) {
 		Now:       n.now,
 	}
 	purge.ScratchDir = n.rewriteDir()
-	purge.Limits = ship.RewriteLimits{SpareBytes: n.TSDB.Space().SpareForRewrite, Reclaimer: n.TSDB.Space(), HeapBytes: n.cfg.MemoryBudget / 8}
+	purge.Limits = ship.RewriteLimits{SpareBytes: n.TSDB.Space().SpareForRewrite, Reclaimer: n.TSDB.Space(), HeapBytes: memory.BucketRewrite.Of(n.cfg.MemoryBudget)}
 	b.compaction = n.newCompaction(b, purge.ScratchDir, purge.Limits)
 	purge.MayDelete = b.compaction.MayDelete
 	n.Cleaner = cleaner.New(purge)

@@ -8,6 +8,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/consensus"
 	"github.com/muster-metrics/muster/cluster/ruler"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/tsdb/memory"
 )
 
 // minRuleConcurrency leaves room for other tenants' rules beside a slow rule.
@@ -49,7 +50,8 @@ func (n *Node) newRuler() {
 		Admit:       n.ruleGate.Start,
 		AdmitSlow:   n.slowRuleGate.Start,
 		Arrivals:    n.arrivals,
-		MemoryBytes: n.cfg.MemoryBudget / 8,
+		MemoryBytes: memory.Rules.Of(n.cfg.MemoryBudget),
+		OutboxBytes: memory.RuleOutbox.Of(n.cfg.MemoryBudget),
 		Timing:      n.cfg.Timing,
 		Log:         log,
 		Reg:         n.Reg,

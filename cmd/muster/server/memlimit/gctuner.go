@@ -3,8 +3,9 @@ package memlimit
 import (
 	"context"
 	"runtime/debug"
-	"runtime/metrics"
 	"time"
+
+	"github.com/muster-metrics/muster/tsdb/memory"
 )
 
 // gcTuner decides when garbage is collected.
@@ -21,8 +22,7 @@ type gcTuner struct {
 }
 
 const (
-	// maxGarbage is the memory budget divided by garbageDivisor, but at most maxGarbageBytes.
-	garbageDivisor   = 16
+	// maxGarbageBytes caps memory.Garbage.
 	maxGarbageBytes  = 128 << 20
 	minLiveBytes     = 1 << 20 // the live heap is 0 before the first collection
 	gcTunerInterval  = time.Second
@@ -34,7 +34,7 @@ const (
 )
 
 func newGCTuner(budget int64) *gcTuner {
-	return &gcTuner{maxGarbage: min(budget/garbageDivisor, maxGarbageBytes)}
+	return &gcTuner{maxGarbage: min(memory.Garbage.Of(budget), maxGarbageBytes)}
 }
 
 // run adjusts GOGC and starts collections until ctx is canceled.
@@ -75,14 +75,8 @@ type heap struct {
 }
 
 func readHeap() heap {
-	s := []metrics.Sample{
-		{Name: "/gc/heap/live:bytes"},
-		{Name: "/memory/classes/heap/objects:bytes"},
-		{Name: "/gc/heap/goal:bytes"},
-		{Name: "/gc/cycles/total:gc-cycles"},
-	}
-	metrics.Read(s)
-	return heap{int64(s[0].Value.Uint64()), int64(s[1].Value.Uint64()), int64(s[2].Value.Uint64()), s[3].Value.Uint64()}
+	s := memory.Read()
+	return heap{live: s.Live, objects: s.Objects, goal: s.Goal, collections: s.Collections}
 }
 
 // earliestTrigger is the share of the way from the live heap to the goal at which Go may start a collection.
