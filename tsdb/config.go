@@ -1,13 +1,11 @@
 package tsdb
 
 import (
-	"context"
 	"log/slog"
 	"path/filepath"
 	"sync/atomic"
 	"time"
 
-	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/muster-metrics/muster/tsdb/deleted"
@@ -15,13 +13,6 @@ import (
 	"github.com/muster-metrics/muster/tsdb/oslimit"
 	"github.com/muster-metrics/muster/tsdb/throttle"
 )
-
-// A Ledger records which blocks have been uploaded to the bucket.
-type Ledger interface {
-	// Safe reports whether the block's samples are in the bucket, so that the local block may be
-	// deleted.
-	Safe(tenant string, incarnation uint64, block ulid.ULID) bool
-}
 
 // Config configures a DB. Only Dir is required.
 type Config struct {
@@ -35,15 +26,8 @@ type Config struct {
 	Store string
 	// BlockDuration is the length of the time range that a block covers. Default 2h.
 	BlockDuration time.Duration
-	// Ledger reports which blocks have been uploaded and may be deleted. It is used only if Ship is
-	// set.
-	Ledger Ledger
-	// Ship is true if blocks are uploaded to a bucket. An expired block is then deleted only if
-	// Ledger.Safe returns true for it. Otherwise retention alone decides.
-	Ship bool
-	// Uploaded reports whether a block is in the bucket, so that it may be archived, or dropped for
-	// disk space. It may return true earlier than Ledger.Safe does. Default: Ledger.Safe.
-	Uploaded func(tenant string, incarnation uint64, block ulid.ULID) bool
+	// Bucket is nil if blocks are not uploaded. The retention alone then decides when they are deleted.
+	Bucket Bucket
 	// MaxOOOLogBytes is the size of a tenant's write-behind log (WBL) above which the out-of-order
 	// head is compacted early. After an outage, many out-of-order samples arrive within minutes and
 	// would otherwise stay in memory until the next scheduled compaction. Default 1 GiB.
@@ -55,9 +39,6 @@ type Config struct {
 	// MayMerge reports whether Run may merge archived blocks. If it is nil, Run merges none.
 	MayMerge func() bool
 	Merges   MergeSchedule
-	// InheritUploads records a merge's output as uploaded, and calls install to archive it. It returns ErrMergeDeferred
-	// if an input no longer counts as uploaded. Merges require it if Ship is set.
-	InheritUploads func(ctx context.Context, key Key, inputs []ulid.ULID, output ulid.ULID, install func() error) error
 	// SyncEvery is the interval at which modified WAL and WBL files are fsynced. Default 10s.
 	SyncEvery time.Duration
 	// MinInterval is a lower bound for the intervals of all periodic jobs. Simulations set it to
@@ -76,17 +57,9 @@ type Config struct {
 	TemporaryBytes func() int64
 	// RewriteDir has the temporary files of rewrites in the bucket, on the same disk. It may be "".
 	RewriteDir string
-	// Doubted reports whether the blocks for which Uploaded returns true may be missing from the
-	// bucket. It may be nil.
-	Doubted func() bool
-	// Suspected reports whether the bucket's copy of a time range may be damaged, so that local blocks must stay. It may be nil.
-	Suspected func(key Key, mint, maxt int64) bool
 	// Unannounced reports whether a tenant may lack samples that were dropped for disk space, although
 	// readers do not know of that drop. Its Status is then not Replayed. It may be nil.
 	Unannounced func(Key) bool
-	// Expiring receives the exclusive end of tenants' expired blocks before they are deleted, possibly repeatedly.
-	// It must not call the DB, and may be nil.
-	Expiring func(ends map[Key]int64)
 	// Now returns the current time. Default time.Now.
 	Now func() time.Time
 	// DeletionTime returns the current time for retention purposes. Nothing expires while it
@@ -190,9 +163,6 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Quota == nil {
 		c.Quota = func(Key) Quota { return Quota{} }
-	}
-	if c.Uploaded == nil && c.Ledger != nil {
-		c.Uploaded = c.Ledger.Safe
 	}
 	c.Merges = c.Merges.withDefaults()
 	c.disk = &disk{dir: c.Dir}

@@ -302,16 +302,16 @@ func TestCutSurvivesRestart(t *testing.T) {
 	}
 }
 
-// ledger is a fake Ledger that reports the listed blocks as uploaded and safe to delete.
+// ledger reports the listed blocks as uploaded and safe to delete.
 type ledger struct {
 	mu   sync.Mutex
 	safe map[ulid.ULID]bool
 }
 
-func (l *ledger) Safe(tenant string, incarnation uint64, block ulid.ULID) bool {
+func (l *ledger) mayDelete(key Key, block ulid.ULID) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return tenant == acme.Tenant && incarnation == acme.Incarnation && l.safe[block]
+	return key == acme && l.safe[block]
 }
 
 func TestRetentionDeletesOnlyWhatIsSafe(t *testing.T) {
@@ -320,7 +320,11 @@ func TestRetentionDeletesOnlyWhatIsSafe(t *testing.T) {
 		t.Run(fmt.Sprint("ship=", ship), func(t *testing.T) {
 			c := newClock(start)
 			book := &ledger{safe: map[ulid.ULID]bool{}}
-			db := openDB(t, withClock(c, 10*time.Second), func(cfg *Config) { cfg.Ship, cfg.Ledger = ship, book })
+			db := openDB(t, withClock(c, 10*time.Second), func(cfg *Config) {
+				if ship {
+					cfg.Bucket = &fakeBucket{mayDelete: book.mayDelete}
+				}
+			})
 			base := start.UnixMilli()
 			mustStore(t, db, series{metric("up"), []sample{{base, 1}, {base + 10_000, 2}, {base + 20_000, 3}}})
 			c.advance(time.Minute)

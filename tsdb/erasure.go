@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/oklog/ulid/v2"
-	promtsdb "github.com/prometheus/prometheus/tsdb"
 
 	"github.com/muster-metrics/muster/tsdb/deleted"
 	"github.com/muster-metrics/muster/tsdb/durable"
@@ -48,8 +47,6 @@ const (
 // afterwards are clean. Each earlier block is inspected once, and replaced if necessary.
 type Eraser struct {
 	DB *DB
-	// MarkShipped gives the replacement of an uploaded block the same state. It is required with Config.Ship.
-	MarkShipped func(key Key, old ulid.ULID, replacement *promtsdb.BlockMeta) error
 	// Adopted erases the tenant's blocks in the stores of departed nodes. It may be nil.
 	Adopted func(context.Context, Key, *Erasure) error
 }

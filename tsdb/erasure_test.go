@@ -233,11 +233,7 @@ func TestErasureRemovesTheHeadChunkFileThatIsStillInUse(t *testing.T) {
 
 func TestErasureWaitsForUploadsAndDiskSpace(t *testing.T) {
 	b, shipped := newErasureBed(t), map[ulid.ULID]bool{}
-	b.DB.cfg.Ship, b.DB.cfg.Uploaded = true, func(_ string, _ uint64, id ulid.ULID) bool { return shipped[id] }
-	b.MarkShipped = func(_ Key, _ ulid.ULID, meta *promtsdb.BlockMeta) error {
-		blockdir.MarkShipped(meta, "bucket")
-		return nil
-	}
+	b.DB.cfg.Bucket = &fakeBucket{uploaded: func(_ Key, id ulid.ULID) bool { return shipped[id] }}
 	b.scrape(0, leakedSeries)
 	b.nextWindow()
 	b.DB.retainAll(t.Context()) // the tenant becomes idle

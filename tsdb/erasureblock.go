@@ -88,7 +88,7 @@ func (j *Erasure) inheritUpload(old ulid.ULID, tmp string) error {
 	}
 	b, err := blockdir.Read(tmp, blockdir.IDOf(tmp))
 	if err == nil {
-		err = j.eraser.MarkShipped(j.t.key, old, &b.BlockMeta)
+		err = j.t.d.cfg.Bucket.MarkShipped(j.t.key, old, &b.BlockMeta)
 	}
 	if err != nil {
 		return err

@@ -11,7 +11,7 @@ func TestExpiriesAreReportedBeforeTheDeletion(t *testing.T) {
 	var b *spaceBed
 	var end int64
 	b = newSpaceBed(t, func(c *Config) {
-		c.Expiring = func(ends map[Key]int64) {
+		c.Bucket.(*fakeBucket).expiring = func(ends map[Key]int64) {
 			if end == 0 {
 				require.Len(t, b.archived(globex), 4)
 			}

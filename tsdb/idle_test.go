@@ -148,7 +148,7 @@ func TestLastBlocksOfAClosedTenantExpire(t *testing.T) {
 	testkit.Long(t)
 	c := newClock(start)
 	bucket := &safeBlocks{}
-	cfg := Config{Dir: t.TempDir(), MinFree: -1, Now: c.now, BlockDuration: 10 * time.Second, Ship: true, Ledger: bucket}
+	cfg := Config{Dir: t.TempDir(), MinFree: -1, Now: c.now, BlockDuration: 10 * time.Second, Bucket: &fakeBucket{mayDelete: bucket.mayDelete}}
 	db := reopenDB(t, cfg)
 	at := start.UnixMilli()
 	mustStore(t, db, series{metric("up"), []sample{{at + 9000, 1}}})
@@ -171,11 +171,10 @@ func TestLastBlocksOfAClosedTenantExpire(t *testing.T) {
 	}
 }
 
-// safeBlocks is a fake Ledger that reports either all blocks or none as uploaded and safe to
-// delete.
+// safeBlocks reports either all blocks or none as uploaded and safe to delete.
 type safeBlocks struct{ all atomic.Bool }
 
-func (s *safeBlocks) Safe(string, uint64, ulid.ULID) bool { return s.all.Load() }
+func (s *safeBlocks) mayDelete(Key, ulid.ULID) bool { return s.all.Load() }
 
 // After a crash between removing the WAL and removing the last block, the next start finishes the
 // removal.

@@ -91,8 +91,8 @@ func (t *tenant) merge(ctx context.Context, group concat.Group) error {
 	t.d.addDuplicateBytes(duplicate)
 	defer t.d.addDuplicateBytes(-duplicate)
 	install := func() error { return t.installMerged(note, tmp, output) }
-	if cfg.Ship {
-		err = cfg.InheritUploads(ctx, t.key, note.Inputs, note.Output, install)
+	if cfg.Bucket != nil {
+		err = cfg.Bucket.InheritUploads(ctx, t.key, note.Inputs, note.Output, install)
 	} else {
 		err = install()
 	}

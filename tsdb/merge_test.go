@@ -253,9 +253,9 @@ func TestAnErasureThatStartsDuringAMergeErasesItsOutput(t *testing.T) {
 func TestAWaitingErasureErasesTheOutputOfAMerge(t *testing.T) {
 	b := newMergeBed(t, leakedSeries)
 	b.deleteLeak()
-	b.DB.cfg.Ship = true
+	b.DB.cfg.Bucket = &fakeBucket{}
 	require.ErrorIs(t, b.erase(), WaitUpload)
-	b.DB.cfg.Ship = false
+	b.DB.cfg.Bucket = nil
 	b.mergeTo(1)
 	require.NoError(t, b.erase())
 	b.requireErased()
@@ -312,13 +312,12 @@ func TestAMergeThatCannotBeMadeDurableIsUndone(t *testing.T) {
 func TestAMergeWaitsForUploadsAndSpaceAndItsOutputCanBeDropped(t *testing.T) {
 	b := newMergeBed(t)
 	cfg, shipped, doubted, free := &b.DB.cfg, map[ulid.ULID]bool{}, false, int64(1<<30)
-	cfg.Ship, cfg.MinFree = true, 1<<20
+	cfg.MinFree = 1 << 20
 	cfg.Limits.FakeFree = func(string) (int64, bool) { return free, true }
-	cfg.Doubted = func() bool { return doubted }
-	cfg.Uploaded = func(_ string, _ uint64, id ulid.ULID) bool { return shipped[id] }
-	cfg.InheritUploads = func(_ context.Context, _ Key, _ []ulid.ULID, output ulid.ULID, install func() error) error {
-		shipped[output] = true
-		return install()
+	cfg.Bucket = &fakeBucket{
+		doubted:   func() bool { return doubted },
+		uploaded:  func(_ Key, id ulid.ULID) bool { return shipped[id] },
+		inherited: func(output ulid.ULID) { shipped[output] = true },
 	}
 	for _, in := range b.archived() {
 		b.mergeTo(3)

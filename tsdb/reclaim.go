@@ -34,7 +34,7 @@ func (s Space) Reclaimable() int64 {
 // Reclaim adds to the Shortage until the given number of bytes is spare, and waits for the resulting drops. It returns
 // at once if too few blocks may be dropped. The caller must check SpareForRewrite afterwards.
 func (s Space) Reclaim(ctx context.Context, bytes int64) {
-	if !s.d.cfg.Ship || !s.canSpare(bytes) {
+	if s.d.cfg.Bucket == nil || !s.canSpare(bytes) {
 		return
 	}
 	wanted := bytes + bytes/8 // writes continue meanwhile
@@ -62,9 +62,6 @@ func (s Space) canSpare(bytes int64) bool {
 	}
 	return missing <= 0
 }
-
-// mayReclaim is like mayDrop, but excludes recent uploads, whose drop would make queries warn.
-func (t *tenant) mayReclaim(b blockSpan) bool { return t.mayDrop(b) && t.d.cfg.shipped(t.key, b.id) }
 
 func (s Space) temporaryBytes() int64 {
 	if s.d.cfg.TemporaryBytes == nil {

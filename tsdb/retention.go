@@ -37,9 +37,9 @@ func (d *DB) retainAll(ctx context.Context) {
 	d.cfg.Blocks.closeIdle(time.Now())
 }
 
-// reportExpiring passes most of a round's expiries to Config.Expiring at once, which saves a write for each block.
+// reportExpiring passes most of a round's expiries to Bucket.Expiring at once, which saves a write for each block.
 func (d *DB) reportExpiring() {
-	if d.cfg.Expiring == nil {
+	if d.cfg.Bucket == nil {
 		return
 	}
 	ends := map[Key]int64{}
@@ -53,7 +53,7 @@ func (d *DB) reportExpiring() {
 		}
 	}
 	if len(ends) > 0 {
-		d.cfg.Expiring(ends)
+		d.cfg.Bucket.Expiring(ends)
 	}
 }
 
@@ -93,13 +93,13 @@ func (a *archive) isNeededRuling(b blockSpan, leaving []blockSpan) bool {
 	return len(staying) > 0 && !isOrdinary(b) && slices.ContainsFunc(staying, isOrdinary)
 }
 
-// expired is like expiryRule, but the predicate passes each expired block to Config.Expiring, so that it may be deleted.
+// expired is like expiryRule, but the predicate passes each expired block to Bucket.Expiring, so that it may be deleted.
 func (t *tenant) expired() func(blockSpan) bool {
 	isExpired := t.expiryRule()
 	return func(b blockSpan) bool {
 		over := isExpired(b)
-		if over && t.d.cfg.Expiring != nil {
-			t.d.cfg.Expiring(map[Key]int64{t.key: b.maxt})
+		if over && t.d.cfg.Bucket != nil {
+			t.d.cfg.Bucket.Expiring(map[Key]int64{t.key: b.maxt})
 		}
 		return over
 	}
@@ -121,35 +121,7 @@ func (c *Config) diskFull() bool {
 	return errors.Is(c.Limits.Check(c.Dir, c.MinFree), oslimit.ErrDiskFull)
 }
 
-func (c *Config) expired(key Key, s Settings) func(blockSpan) bool {
-	keep := s.Retention
-	if s.RetentionIfFull > 0 && c.diskFull() {
-		keep = s.RetentionIfFull
-	}
-	end := c.DeletionTime().Add(-keep).UnixMilli()
-	return func(b blockSpan) bool {
-		return keep > 0 && b.maxt <= end && c.shipped(key, b.id) && !c.isSuspected(key, b)
-	}
-}
-
-func (c *Config) isSuspected(key Key, b blockSpan) bool {
-	return c.Suspected != nil && c.Suspected(key, b.mint, b.maxt)
-}
-
 func (c *Config) mayArchive() bool { return c.Archive == nil || c.Archive() }
-
-func (c *Config) shipped(key Key, id ulid.ULID) bool {
-	return !c.Ship || c.Ledger != nil && c.Ledger.Safe(key.Tenant, key.Incarnation, id)
-}
-
-// awaitsUpload reports whether the shipper still needs a block. Unlike shipped, it does not wait for
-// readers of the bucket, because only archived blocks can be dropped for disk space.
-func (c *Config) awaitsUpload(key Key, id ulid.ULID) bool { return c.Ship && !c.uploaded(key, id) }
-
-// bucketMayLack is like awaitsUpload, but also returns true while the ledger is doubted.
-func (c *Config) bucketMayLack(key Key, id ulid.ULID) bool {
-	return c.awaitsUpload(key, id) || (c.Ship && c.Doubted != nil && c.Doubted())
-}
 
 // waitingBlocks is how many blocks that await upload stay in the TSDB's directory, so that a block
 // is rarely moved while the shipper uploads it. During a long bucket outage, older blocks are
@@ -312,7 +284,7 @@ type UploadProgress struct{ Written, Before int64 }
 func (u Usage) UploadProgress() *UploadProgress { return u.d.shipped.Load() }
 
 func (d *DB) updateUnshippedExpiry() {
-	if !d.cfg.Ship {
+	if d.cfg.Bucket == nil {
 		return
 	}
 	now := d.cfg.Now().UnixMilli()

@@ -24,7 +24,7 @@ type Drop struct {
 	Before int64
 	// Discards is true if the blocks' samples are not in a bucket.
 	Discards bool
-	// Early is true if a block was uploaded so recently that Config.Ledger would still keep it.
+	// Early is true if a block was uploaded so recently that the retention would still keep it.
 	Early bool
 
 	blocks map[blockSpan]int64 // size of each block
@@ -114,7 +114,7 @@ func (s Space) measured() (size, largestHead int64) {
 // not cost the only copy of any sample.
 func (s Space) Plan(mayDiscard bool) (plan []Drop) {
 	c := &s.d.cfg
-	if !s.d.isOpen() || !c.Ship && !mayDiscard || s.needed() == 0 {
+	if !s.d.isOpen() || (c.Bucket == nil && !mayDiscard) || s.needed() == 0 {
 		return nil
 	}
 	if !s.d.replacing.TryLock() {
@@ -136,7 +136,7 @@ func (s Space) Plan(mayDiscard bool) (plan []Drop) {
 		}
 		if !listed {
 			i, index[u.t] = len(plan), len(plan)
-			plan = append(plan, Drop{Key: u.t.key, Discards: !c.Ship, blocks: map[blockSpan]int64{}})
+			plan = append(plan, Drop{Key: u.t.key, Discards: c.Bucket == nil, blocks: map[blockSpan]int64{}})
 		}
 		drop, b := &plan[i], u.blocks[0]
 		size := bytesBelow(u.t.archive.path(b))
@@ -219,18 +219,10 @@ func (s Space) needed() int64 { return s.neededWithout(0) }
 func (s Space) neededWithout(exempt int64) int64 {
 	onDisk, overLimit := s.Shortage()
 	overLimit = max(overLimit-exempt, 0)
-	if !s.d.cfg.Ship {
+	if s.d.cfg.Bucket == nil {
 		return overLimit
 	}
 	return max(onDisk, overLimit)
-}
-
-// mayDrop reports whether an archived block may be deleted for disk space. Blocks of times that may
-// still be in a head stay: they end after their newest sample, and dropping them would affect queries
-// of the present.
-func (t *tenant) mayDrop(b blockSpan) bool {
-	c := &t.d.cfg
-	return b.maxt <= c.oldestInHead() && !c.bucketMayLack(t.key, b.id) && !c.isSuspected(t.key, b)
 }
 
 // Execute deletes the blocks of a drop that may still be dropped. After a crash, each block is either

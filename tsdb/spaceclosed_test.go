@@ -26,9 +26,9 @@ func newOutageBed(t *testing.T) *outageBed {
 	b := &outageBed{clock: newClock(start)}
 	b.free.Store(1 << 40)
 	b.cfg = Config{
-		Dir: t.TempDir(), Now: b.clock.now, BlockDuration: time.Minute, ChunkFileBytes: 1 << 16, Ship: true, Ledger: &safeBlocks{},
-		Uploaded: func(string, uint64, ulid.ULID) bool { return b.uploaded.Load() },
-		Limits:   &oslimit.Limits{FakeFree: func(string) (int64, bool) { return b.free.Load(), true }},
+		Dir: t.TempDir(), Now: b.clock.now, BlockDuration: time.Minute, ChunkFileBytes: 1 << 16,
+		Bucket: &fakeBucket{uploaded: func(Key, ulid.ULID) bool { return b.uploaded.Load() }},
+		Limits: &oslimit.Limits{FakeFree: func(string) (int64, bool) { return b.free.Load(), true }},
 	}
 	b.DB = reopenDB(t, b.cfg)
 	for range 3 {

@@ -33,10 +33,13 @@ var globex = Key{Tenant: "globex", Incarnation: 8}
 func newSpaceBed(t *testing.T, change func(*Config)) *spaceBed {
 	b := &spaceBed{t: t, clock: newClock(start), free: 1 << 40}
 	b.cfg = Config{
-		Dir: t.TempDir(), Now: b.clock.now, BlockDuration: time.Minute, ChunkFileBytes: 1 << 16, Ship: true, Ledger: &b.settled,
-		Uploaded: func(_ string, _ uint64, id ulid.ULID) bool { return !slices.Contains(b.waiting, id) },
-		Doubted:  func() bool { return b.doubted },
-		Limits:   &oslimit.Limits{FakeFree: func(string) (int64, bool) { return b.free, true }},
+		Dir: t.TempDir(), Now: b.clock.now, BlockDuration: time.Minute, ChunkFileBytes: 1 << 16,
+		Bucket: &fakeBucket{
+			mayDelete: b.settled.mayDelete,
+			uploaded:  func(_ Key, id ulid.ULID) bool { return !slices.Contains(b.waiting, id) },
+			doubted:   func() bool { return b.doubted },
+		},
+		Limits: &oslimit.Limits{FakeFree: func(string) (int64, bool) { return b.free, true }},
 	}
 	change(&b.cfg)
 	b.DB = reopenDB(t, b.cfg)
@@ -132,11 +135,11 @@ func TestBlocksOfThePresentAreNotDropped(t *testing.T) {
 }
 
 func TestWithoutABucketOnlyTheSizeLimitDeletesSamples(t *testing.T) {
-	unlimited := newSpaceBed(t, func(c *Config) { c.Ship = false })
+	unlimited := newSpaceBed(t, func(c *Config) { c.Bucket = nil })
 	unlimited.free = 0
 	require.Empty(t, unlimited.Space().Plan(true))
 
-	b := newSpaceBed(t, func(c *Config) { c.Ship, c.MaxBytes = false, 13*paddedBytes/2 })
+	b := newSpaceBed(t, func(c *Config) { c.Bucket, c.MaxBytes = nil, 13*paddedBytes/2 })
 	b.free = 0
 	require.Empty(t, b.Space().Plan(false), "another member has a bucket")
 	plan := b.Space().Plan(true)
@@ -207,7 +210,7 @@ func TestTemporaryFilesCauseNeitherDropsNorRefusals(t *testing.T) {
 	const minFree = 256 << 20
 	temporary := int64(0)
 	limits := &oslimit.Limits{FakeFree: func(string) (int64, bool) { return 2*minFree - temporary, true }}
-	space := New(Config{Dir: t.TempDir(), Ship: true, Limits: limits, TemporaryBytes: func() int64 { return temporary }}).Space()
+	space := New(Config{Dir: t.TempDir(), Bucket: &fakeBucket{}, Limits: limits, TemporaryBytes: func() int64 { return temporary }}).Space()
 	for space.FitsTemporary(1 << 20) {
 		temporary += 1 << 20
 	}
@@ -240,7 +243,7 @@ func TestTinyTenantsDoNotMakeASmallTenantLarge(t *testing.T) {
 func TestABlockStaysWhileItsCopyInTheBucketIsSuspected(t *testing.T) {
 	suspected := true
 	b := newSpaceBed(t, func(c *Config) {
-		c.Suspected = func(_ Key, mint, _ int64) bool { return suspected && mint < minuteOfBed(1) }
+		c.Bucket.(*fakeBucket).suspected = func(_ Key, mint, _ int64) bool { return suspected && mint < minuteOfBed(1) }
 	})
 	b.SetTenants([]Settings{{Key: globex, Retention: time.Second}}, nil)
 	b.retainAll(t.Context())

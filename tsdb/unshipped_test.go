@@ -12,8 +12,10 @@ import (
 func TestTheExpiryOfUnshippedSamplesIsReportedUntilTheirUpload(t *testing.T) {
 	var bucket sync.Map
 	db := openDB(t, func(cfg *Config) {
-		cfg.Ship = true
-		cfg.Uploaded = func(_ string, _ uint64, id ulid.ULID) bool { _, ok := bucket.Load(id); return ok }
+		cfg.Bucket = &fakeBucket{uploaded: func(_ Key, id ulid.ULID) bool {
+			_, ok := bucket.Load(id)
+			return ok
+		}}
 	})
 	expiry := func(keep time.Duration) int64 {
 		db.SetTenants([]Settings{{Key: acme, Retention: keep}}, nil)

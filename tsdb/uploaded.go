@@ -22,10 +22,10 @@ func (d *DB) Uploaded(key Key, bucket string, mint, maxt int64) bool {
 	})
 }
 
-// Shipped is like Uploaded, but also requires that Config.Ledger allows the blocks' deletion, so that
+// Shipped is like Uploaded, but also requires that Bucket.MayDelete allows the blocks' deletion, so that
 // readers of the bucket have had time to find them.
 func (d *DB) Shipped(key Key, mint, maxt int64) bool {
-	return d.cfg.Ship && d.allBlocks(key, mint, maxt, func(b blockSpan, _ string) bool { return d.cfg.shipped(key, b.id) })
+	return d.cfg.Bucket != nil && d.allBlocks(key, mint, maxt, func(b blockSpan, _ string) bool { return d.cfg.shipped(key, b.id) })
 }
 
 // allBlocks reports whether all of a tenant's samples in [mint, maxt] are in blocks that satisfy ok. Its

@@ -15,8 +15,10 @@ import (
 func TestATimeIsUploadedOnlyIfAllItsSamplesAre(t *testing.T) {
 	var bucket sync.Map
 	db := openDB(t, func(cfg *Config) {
-		cfg.Ship = true
-		cfg.Uploaded = func(_ string, _ uint64, id ulid.ULID) bool { _, ok := bucket.Load(id); return ok }
+		cfg.Bucket = &fakeBucket{uploaded: func(_ Key, id ulid.ULID) bool {
+			_, ok := bucket.Load(id)
+			return ok
+		}}
 	})
 	cutAndUpload := func(uploaded func() bool) {
 		require.NoError(t, db.Cut(t.Context(), acme))
@@ -50,7 +52,7 @@ func TestATimeIsUploadedOnlyIfAllItsSamplesAre(t *testing.T) {
 // A block fetched from another replica is missing from the record of uploads until the shipper's
 // next scan, so its own metadata must show whether its samples are in the bucket.
 func TestAFetchedBlockIsUploadedIfItsSourcesWere(t *testing.T) {
-	db := openDB(t, func(cfg *Config) { cfg.Ship = true })
+	db := openDB(t, func(cfg *Config) { cfg.Bucket = &fakeBucket{} })
 	mustStore(t, db, series{metric("m"), []sample{{time.Now().UnixMilli(), 1}}})
 	old := time.Now().Add(-24 * time.Hour).UnixMilli()
 	fetch := func(bucket string) {

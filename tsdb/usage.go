@@ -247,7 +247,7 @@ func (t *tenant) measureDisk() {
 	}
 	// Uploading an archived block does not change the archive's modification time, so keep
 	// measuring until all blocks are uploaded.
-	if !changed.Equal(u.archiveChanged) || t.d.cfg.Ship && u.archived.Uploaded != u.archived.Blocks {
+	if !changed.Equal(u.archiveChanged) || (t.d.cfg.Bucket != nil && u.archived.Uploaded != u.archived.Blocks) {
 		u.archiveChanged = changed
 		u.archived = t.measureBlocks(t.archive.dir, archivedID)
 	}
@@ -285,10 +285,6 @@ func (t *tenant) measureBlocks(dir string, parse func(name string) (ulid.ULID, e
 		u.addBlock(n, t.d.cfg.uploaded(t.key, id))
 	}
 	return u
-}
-
-func (c *Config) uploaded(key Key, id ulid.ULID) bool {
-	return c.Ship && c.Uploaded != nil && c.Uploaded(key.Tenant, key.Incarnation, id)
 }
 
 // bytesBelow returns the total size of the files under dir. Files that are removed concurrently are

@@ -150,7 +150,7 @@ func TestDiskIsMeasured(t *testing.T) {
 	testkit.Long(t)
 	c, bucket := newClock(start), &safeBlocks{}
 	db := openDB(t, func(cfg *Config) {
-		cfg.Now, cfg.BlockDuration, cfg.Ship, cfg.Ledger = c.now, 10*time.Second, true, bucket
+		cfg.Now, cfg.BlockDuration, cfg.Bucket = c.now, 10*time.Second, &fakeBucket{mayDelete: bucket.mayDelete}
 	})
 	windows(t, db, c, 8, 10*time.Second)
 	measure := func() TenantUse {

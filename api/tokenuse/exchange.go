@@ -32,11 +32,6 @@ type request struct {
 	Since  model.Time `json:"since,omitzero"`
 }
 
-// Connect lets the Tracker exchange records with the other members.
-func (t *Tracker) Connect(members *fanout.Group) {
-	t.members = new(fanout.Handle(members, "token-uses", t.respond))
-}
-
 func (t *Tracker) respond(_ context.Context, q request) (records, error) {
 	if len(q.Tokens) == 0 {
 		return t.filter(func(r record) bool { return r.latest() >= q.Since }), nil

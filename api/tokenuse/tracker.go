@@ -97,7 +97,9 @@ type records map[key]record
 
 // Config configures a Tracker. Run and Collect need State.
 type Config struct {
-	State func() *state.State
+	// Members exchanges the records with the other members. It may be nil.
+	Members *fanout.Group
+	State   func() *state.State
 	// Now returns the time against which tokens expire. Default time.Now.
 	Now func() time.Time
 	// File keeps the records across restarts.
@@ -109,19 +111,23 @@ type Config struct {
 // A Tracker holds one node's records of all tokens.
 type Tracker struct {
 	cfg     Config
-	members *fanout.Call[request, records] // nil until Connect
+	members *fanout.Call[request, records] // nil without Config.Members
 
 	mu      sync.Mutex
 	records records
 }
 
-// New returns a Tracker. Call Connect, and then Run.
+// New returns a Tracker. The caller must call Run.
 func New(cfg Config) *Tracker {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
-	return &Tracker{cfg: cfg, records: records{}}
+	t := &Tracker{cfg: cfg, records: records{}}
+	if cfg.Members != nil {
+		t.members = new(fanout.Handle(cfg.Members, "token-uses", t.respond))
+	}
+	return t
 }
 
 func (t *Tracker) now() model.Time { return model.Time(t.cfg.Now().UnixMilli()) }

@@ -39,9 +39,8 @@ func withBed(t *testing.T, test func(*testing.T, *bed)) {
 }
 
 func (b *bed) newTracker(file string) *Tracker {
-	tracker := New(Config{State: b.control.State, File: file})
-	tracker.Connect(fanout.New(fanout.Config{Self: "n1", State: b.control.State, Health: func() []*clusterpb.Health { return nil }}))
-	return tracker
+	members := fanout.New(fanout.Config{Self: "n1", State: b.control.State, Health: func() []*clusterpb.Health { return nil }})
+	return New(Config{Members: members, State: b.control.State, File: file})
 }
 
 // run starts a Tracker, and returns the function that stops it.

@@ -22,10 +22,10 @@ type message struct {
 	All bool `json:"all,omitempty"`
 }
 
-// Connect lets the Tracker exchange its records with the other members.
-func (t *Tracker) Connect(members *fanout.Group) {
+// serve responds to the other members, and returns the function that asks them.
+func (t *Tracker) serve(members *fanout.Group) func(context.Context, message) []message {
 	call := fanout.Handle(members, "arrivals", func(_ context.Context, m message) (message, error) { return t.respond(m), nil })
-	t.ask = func(ctx context.Context, m message) (responses []message) {
+	return func(ctx context.Context, m message) (responses []message) {
 		for _, a := range call.DoRandom(ctx, m, peersPerRound) {
 			responses = append(responses, a.Body)
 		}

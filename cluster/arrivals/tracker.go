@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/common/model"
 
+	"github.com/muster-metrics/muster/cluster/fanout"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -29,7 +30,9 @@ const (
 
 // Config configures a Tracker.
 type Config struct {
-	State func() *state.State
+	// Members exchanges the records with the other members. It may be nil.
+	Members *fanout.Group
+	State   func() *state.State
 	// Now returns the cluster time.
 	Now func() time.Time
 	// Leaderless reports whether this node knows no leader. It may be nil.
@@ -57,10 +60,10 @@ type Tracker struct {
 	changed map[string]time.Time // by the local clock
 }
 
-// New returns a Tracker. Call Connect, and then Run.
+// New returns a Tracker. The caller must call Run.
 func New(cfg Config) *Tracker {
 	round := cfg.Timing.Interval(roundLength)
-	return &Tracker{
+	t := &Tracker{
 		cfg:     cfg,
 		round:   round,
 		margin:  marginRounds * round,
@@ -69,6 +72,10 @@ func New(cfg Config) *Tracker {
 		records: map[string]Record{},
 		changed: map[string]time.Time{},
 	}
+	if cfg.Members != nil {
+		t.ask = t.serve(cfg.Members)
+	}
+	return t
 }
 
 // Stored records a sender's request by the timestamp of its newest sample.

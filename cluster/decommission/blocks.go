@@ -57,7 +57,7 @@ func (l *Evacuator) shipBlocks(ctx context.Context, keys []tsdb.Key) (bool, erro
 			return false, fmt.Errorf("tenant %s: %w", f.Key.Tenant, err)
 		}
 		for _, b := range blocks {
-			if l.cfg.Bucket.Safe(f.Key, b.ULID) {
+			if l.cfg.Bucket.HasCopy(f.Key, b.ULID) {
 				continue
 			}
 			pending++

@@ -22,8 +22,8 @@ import (
 type Bucket interface {
 	// Ship uploads the blocks that are missing from the bucket, and verifies them.
 	Ship(ctx context.Context) error
-	// Safe reports whether a complete copy of the block was found in the bucket.
-	Safe(key tsdb.Key, block ulid.ULID) bool
+	// HasCopy reports whether a complete copy of the block was found in the bucket.
+	HasCopy(key tsdb.Key, block ulid.ULID) bool
 }
 
 // EvacuatorConfig configures an Evacuator. Bucket, Every, Now and Log are optional.

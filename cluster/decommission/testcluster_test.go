@@ -59,13 +59,19 @@ func newTestCluster(t *testing.T) *testCluster {
 }
 
 // start runs a member with an empty store.
+// adoptedUploads makes a node upload its adopted blocks once the cluster has a bucket, and keep them.
+type adoptedUploads struct{ *testCluster }
+
+func (a adoptedUploads) MustShip(adopted.StoreID, tsdb.Key) bool { return a.cfg.Bucket != nil }
+func (adoptedUploads) MayDelete(tsdb.Key, ulid.ULID) bool        { return false }
+
 func (b *testCluster) start(name string) *testNode {
 	t, dir := b.t, b.t.TempDir()
 	p := &testNode{Node: b.Start(name, tsdb.Config{Dir: dir + "/tenants"}), dir: dir}
 	b.nodes[name] = p
 	p.adopted = adopted.New(adopted.Config{
 		Dir: p.dir + "/adopted", Blocks: tsdb.NewBlockCache(oslimit.New()), Now: func() time.Time { return b.now },
-		MustShip: func(adopted.StoreID, tsdb.Key) bool { return b.cfg.Bucket != nil },
+		Bucket: adoptedUploads{b},
 	})
 	require.NoError(t, p.adopted.Open())
 	t.Cleanup(func() { require.NoError(t, p.adopted.Close()) })
@@ -128,5 +134,5 @@ type fakeBucket struct {
 	lacks ulid.ULID // block that is reported as missing even if the bucket has all others
 }
 
-func (f *fakeBucket) Ship(context.Context) error         { return f.err }
-func (f *fakeBucket) Safe(_ tsdb.Key, id ulid.ULID) bool { return f.safe && id != f.lacks }
+func (f *fakeBucket) Ship(context.Context) error            { return f.err }
+func (f *fakeBucket) HasCopy(_ tsdb.Key, id ulid.ULID) bool { return f.safe && id != f.lacks }

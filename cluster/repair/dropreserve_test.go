@@ -14,7 +14,7 @@ import (
 func TestANodeDropsUploadedBlocksUntilItHasSpaceForABackfill(t *testing.T) {
 	const size, step = 100 << 30, 64 << 20
 	free := int64(0)
-	db := tsdb.New(tsdb.Config{Dir: t.TempDir(), Ship: true, Limits: &oslimit.Limits{FakeFree: func(string) (int64, bool) { return free, true }}})
+	db := tsdb.New(tsdb.Config{Dir: t.TempDir(), Bucket: unusedBucket{}, Limits: &oslimit.Limits{FakeFree: func(string) (int64, bool) { return free, true }}})
 	drop := func() {
 		for onDisk, _ := db.Space().Shortage(); onDisk > 0; onDisk, _ = db.Space().Shortage() {
 			free += step
@@ -25,3 +25,6 @@ func TestANodeDropsUploadedBlocksUntilItHasSpaceForABackfill(t *testing.T) {
 	drop()
 	require.NoError(t, checkReserve(free, size, db.Space().KeepFree))
 }
+
+// unusedBucket is the bucket of a DB without blocks.
+type unusedBucket struct{ tsdb.Bucket }

@@ -99,7 +99,7 @@ func (b *testCluster) open(name, dir string) *testNode {
 	p.Node = b.Start(name, tsdb.Config{Dir: dir, Deletions: func(key tsdb.Key) deleted.Set { return read.DeletionsOf(cmp.Or(p.behind.Load(), b.State()), key) }})
 	cache := tsdb.NewBlockCache(oslimit.New())
 	t.Cleanup(cache.Close)
-	p.kept = adopted.New(adopted.Config{Dir: p.keptDir, Blocks: cache, MustShip: func(adopted.StoreID, tsdb.Key) bool { return true }, Ledger: p})
+	p.kept = adopted.New(adopted.Config{Dir: p.keptDir, Blocks: cache, Bucket: p})
 	t.Cleanup(func() { require.NoError(t, p.kept.Close()) })
 	p.custodian = decommission.NewCustodian(p.kept, decommission.CustodianConfig{Store: p.ID, State: b.State, Propose: b.Propose, Health: b.reports, Now: time.Now})
 	var err error
@@ -128,9 +128,11 @@ func (b *testCluster) reopen(i int, stopped func()) *testNode {
 	return b.nodes[i]
 }
 
-// Safe implements tsdb.Ledger. It reports whether the blocks that this node keeps for removed nodes
+func (*testNode) MustShip(adopted.StoreID, tsdb.Key) bool { return true }
+
+// MayDelete implements adopted.Bucket. It reports whether the blocks that this node keeps for removed nodes
 // are in the bucket, and may therefore be deleted.
-func (p *testNode) Safe(string, uint64, ulid.ULID) bool { return !p.unshipped }
+func (p *testNode) MayDelete(tsdb.Key, ulid.ULID) bool { return !p.unshipped }
 
 func (b *testCluster) server(p *testNode) *Server {
 	return NewServer(func() *state.State { return cmp.Or(p.behind.Load(), b.State()) }, p.DB, p.marks, p.missed, p.kept)

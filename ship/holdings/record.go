@@ -105,7 +105,7 @@ func (r *Record) Start(now time.Time, claim *clusterpb.BucketClaim) {
 	r.started.Store(true)
 }
 
-// NoteExpired implements tsdb.Config.Expiring.
+// NoteExpired records the exclusive ends of expired blocks; see tsdb.Bucket.
 func (r *Record) NoteExpired(ends map[tsdb.Key]int64) {
 	isNew := false
 	for key, end := range ends {

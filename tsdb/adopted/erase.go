@@ -43,7 +43,7 @@ func (o blockOwner) erase(ctx context.Context, j *tsdb.Erasure, b blockdir.Block
 		return err
 	case o.Sealed(o.store) == nil:
 		return waitTransfer
-	case o.cfg.MustShip(o.store, o.key) && j.AwaitsUpload(b.ULID):
+	case o.cfg.mustShip(o.store, o.key) && j.AwaitsUpload(b.ULID):
 		return tsdb.WaitUpload
 	case need == erase.Remove:
 		return o.replace(b, "")

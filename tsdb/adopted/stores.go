@@ -65,10 +65,8 @@ type Config struct {
 	Dir string
 	// Blocks opens blocks for queries. The caller closes it after closing Stores.
 	Blocks *tsdb.BlockCache
-	// MustShip reports whether this node must upload a tenant's blocks in a store. Such a block is
-	// deleted only when Ledger.Safe returns true for it. If MustShip is nil, no block is uploaded.
-	MustShip func(StoreID, tsdb.Key) bool
-	Ledger   tsdb.Ledger
+	// Bucket is nil if no block is uploaded.
+	Bucket Bucket
 	// Now returns the current time for retention purposes. Nothing expires while it returns the
 	// zero time. Default time.Now.
 	Now func() time.Time
@@ -103,9 +101,6 @@ const partSuffix = ".part"
 
 // New returns a Stores that is empty until Open is called.
 func New(cfg Config) *Stores {
-	if cfg.MustShip == nil {
-		cfg.MustShip = func(StoreID, tsdb.Key) bool { return false }
-	}
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}

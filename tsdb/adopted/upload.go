@@ -9,6 +9,18 @@ import (
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
+// A Bucket decides which adopted blocks must stay for an upload.
+type Bucket interface {
+	// MustShip reports whether this node must upload a tenant's blocks in a store.
+	MustShip(StoreID, tsdb.Key) bool
+	// MayDelete reports whether such a block may be deleted.
+	MayDelete(key tsdb.Key, block ulid.ULID) bool
+}
+
+func (c *Config) mustShip(id StoreID, key tsdb.Key) bool {
+	return c.Bucket != nil && c.Bucket.MustShip(id, key)
+}
+
 // A Folder is the directory of one tenant's blocks in a store taken over from a departed node.
 type Folder struct {
 	Store StoreID
@@ -21,7 +33,7 @@ type Folder struct {
 func (s *Stores) FoldersToShip() (out []Folder) {
 	for _, id := range s.StoreIDs() {
 		for _, key := range s.Keys(id) {
-			if s.Sealed(id) != nil && s.cfg.MustShip(id, key) {
+			if s.Sealed(id) != nil && s.cfg.mustShip(id, key) {
 				out = append(out, Folder{id, key, s.Path(id, key)})
 			}
 		}
@@ -42,7 +54,7 @@ func (s *Stores) awaitsUpload(id StoreID, key tsdb.Key, block ulid.ULID) bool {
 	of := s.stores[id]
 	readable := of != nil && of.seal != nil && of.has(key, block)
 	s.mu.RUnlock()
-	return readable && s.cfg.MustShip(id, key) && !s.cfg.Ledger.Safe(key.Tenant, key.Incarnation, block)
+	return readable && s.cfg.mustShip(id, key) && !s.cfg.Bucket.MayDelete(key, block)
 }
 
 // storeAwaitsUpload reports whether any block of a store is waiting for upload.

@@ -15,13 +15,15 @@ import (
 
 type safeBlocks map[ulid.ULID]bool
 
-func (s safeBlocks) Safe(_ string, _ uint64, id ulid.ULID) bool { return s[id] }
+func (safeBlocks) MustShip(StoreID, tsdb.Key) bool { return true }
+
+func (s safeBlocks) MayDelete(_ tsdb.Key, id ulid.ULID) bool { return s[id] }
 
 // rebuilt returns a Stores with three blocks that this node must upload.
 func rebuilt(t *testing.T) (*Stores, []blockdir.Block, safeBlocks) {
 	t.Helper()
 	cfg, safe := config(t, t.TempDir()), safeBlocks{}
-	cfg.MustShip, cfg.Ledger = func(StoreID, tsdb.Key) bool { return true }, safe
+	cfg.Bucket = safe
 	cfg.Now = func() time.Time { return start.Add(24 * time.Hour) }
 	writeStore(t, cfg.Dir, &Seal{Custody: 5}, writeBlocks(t)...)
 	s := opened(t, cfg)

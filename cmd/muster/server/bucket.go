@@ -17,19 +17,22 @@ import (
 	"github.com/muster-metrics/muster/ship/claim"
 	"github.com/muster-metrics/muster/ship/cleaner"
 	"github.com/muster-metrics/muster/ship/compaction"
+	"github.com/muster-metrics/muster/ship/copies"
 	"github.com/muster-metrics/muster/ship/holdings"
 	"github.com/muster-metrics/muster/ship/peers"
 	"github.com/muster-metrics/muster/ship/recheck"
-	"github.com/muster-metrics/muster/tsdb"
 )
 
 // Bucket owns the components that exist only on a node with a bucket. New builds them in stages, because they depend on
 // the node's other components. The exported fields let cluster tests inspect running nodes.
 type Bucket struct {
 	// newBucket builds these components.
-	objects   *ship.MonitoredBucket
+	objects  *ship.MonitoredBucket
+	holdings *holdings.Record
+	copies   *copies.Copies
+
+	// newUploads builds these components.
 	uploads   *ship.Uploads
-	holdings  *holdings.Record
 	members   *peers.Members // connects the Shipper to the other members' shippers
 	Shipper   *ship.Shipper
 	inventory *ship.Inventory
@@ -50,8 +53,11 @@ type Bucket struct {
 	onFirstFailure func(error) // called if the bucket fails its check at startup
 }
 
-// newBucket opens the bucket, if the node has one, and builds the components that upload and list its blocks.
-func (n *Node) newBucket() error {
+// newBucket opens the ledger of uploads and, if the node has a bucket, its client.
+func (n *Node) newBucket() (err error) {
+	if n.ledger, err = ship.OpenLedger(n.DataDir.Join("ledger")); err != nil {
+		return err
+	}
 	if len(n.cfg.Bucket) == 0 {
 		return nil
 	}
@@ -62,19 +68,29 @@ func (n *Node) newBucket() error {
 	b := &Bucket{
 		objects:        objects,
 		holdings:       holdings.Open(n.DataDir.Join("holdings.json"), n.ledger.LastUpload(), n.component("ship")),
-		members:        &peers.Members{},
 		onFirstFailure: n.warnBucketFails,
 	}
+	b.copies = copies.New(n.ledger, objects, b.holdings, copiesNode{n}, copiesNode{n})
 	n.Bucket = b
 	objects.Guard = func(ctx context.Context, name string, deletes bool) error { return b.claim.Guard(ctx, name, deletes) }
+	return nil
+}
+
+// newUploads builds the components that upload and list the bucket's blocks.
+func (n *Node) newUploads() error {
+	b := n.Bucket
+	if b == nil {
+		return nil
+	}
+	b.members = &peers.Members{}
 	b.uploads = &ship.Uploads{
-		Bucket:   objects,
+		Bucket:   b.objects,
 		Store:    hex.EncodeToString(n.DataDir.StoreID[:]),
 		Cluster:  func() string { return n.Cluster.State().Cluster().GetId() },
 		Instance: func() int64 { return b.claim.Instance() },
 	}
 	b.Shipper = n.newShipper(b)
-	b.inventory = &ship.Inventory{Bucket: objects, Uploads: b.uploads}
+	b.inventory = &ship.Inventory{Bucket: b.objects, Uploads: b.uploads}
 	b.Catalogue = n.newCatalogue(b)
 	b.Catalogue.Open()
 	return nil
@@ -100,7 +116,7 @@ func (n *Node) newShipper(b *Bucket) *ship.Shipper {
 	return ship.New(ship.Config{
 		Node:          n.cfg.Name,
 		Members:       b.members,
-		Impaired:      func() bool { return n.Cluster.IsWithdrawn() },
+		Impaired:      n.Cluster.IsWithdrawn,
 		CheckSpace:    n.checkMergeSpace,
 		BlockDuration: n.cfg.BlockDuration,
 		Bucket:        b.objects,
@@ -160,8 +176,3 @@ func (b *Bucket) stopReads() {
 
 // Close closes the bucket's client.
 func (b *Bucket) Close() error { return b.objects.Close() }
-
-// isSuspected implements tsdb.Config.Suspected.
-func (n *Node) isSuspected(key tsdb.Key, mint, maxt int64) bool {
-	return n.Bucket != nil && n.Bucket.watcher.IsDoubted(key.Tenant, mint, maxt)
-}

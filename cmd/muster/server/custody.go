@@ -1,14 +1,9 @@
 package server
 
 import (
-	"context"
 	"time"
 
-	"github.com/oklog/ulid/v2"
-
 	"github.com/muster-metrics/muster/cluster/decommission"
-	"github.com/muster-metrics/muster/ship"
-	"github.com/muster-metrics/muster/tsdb"
 )
 
 // newCustody builds two components: the evacuator, which moves this node's data elsewhere when the
@@ -40,23 +35,7 @@ func (n *Node) newCustody() {
 		Log:       log,
 	}
 	if n.Bucket != nil {
-		cfg.Bucket = shippedBlocks{n.Bucket.Shipper, n.ledger}
+		cfg.Bucket = n.Bucket.copies
 	}
 	n.Evacuator = decommission.NewEvacuator(cfg)
-}
-
-// shippedBlocks lets package decommission, which hands over the data of removed nodes, upload blocks and
-// check which blocks are already in the bucket.
-type shippedBlocks struct {
-	shipper *ship.Shipper
-	ledger  *ship.Ledger
-}
-
-func (s shippedBlocks) Ship(ctx context.Context) error {
-	_, err := s.shipper.Sync(ctx)
-	return err
-}
-
-func (s shippedBlocks) Safe(key tsdb.Key, block ulid.ULID) bool {
-	return !s.ledger.Doubted() && s.ledger.Safe(key.Tenant, key.Incarnation, block)
 }

@@ -30,13 +30,6 @@ func (n *Node) trustedCatalogue() *catalogue.Catalogue {
 	return nil
 }
 
-// noteExpired implements tsdb.Config.Expiring.
-func (n *Node) noteExpired(ends map[tsdb.Key]int64) {
-	if n.Bucket != nil {
-		n.Bucket.holdings.NoteExpired(ends)
-	}
-}
-
 // clusterHasBucket reports whether any member has or had a bucket.
 func (n *Node) clusterHasBucket() bool {
 	if n.Cluster.State().Cluster().GetBucketClaim() != nil || !n.ledger.LastUpload().IsZero() {

@@ -72,7 +72,7 @@ func (n *Node) newMemberServer() *grpc.Server {
 	n.ingest.RegisterReplication(s)
 	n.reader.Register(s)
 	n.Custodian.Register(s)
-	repair.NewServer(n.Cluster.State, n.TSDB, n.watermarks, n.missed, n.Adopted).WithBucket(n.servedFrom).Register(s)
+	repair.NewServer(n.Cluster.State, n.TSDB, n.watermarks, n.missed, n.Adopted).WithBucket(n.shippedRanges().ServedFrom).Register(s)
 	n.members.Register(s)
 	return s
 }

@@ -2,6 +2,8 @@ package server
 
 import (
 	"context"
+	"log/slog"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -13,8 +15,11 @@ import (
 	"github.com/thanos-io/objstore"
 
 	"github.com/muster-metrics/muster/cluster/decommission"
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/copies"
+	"github.com/muster-metrics/muster/ship/holdings"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
@@ -61,13 +66,24 @@ func (b *localBlock) connect(cfg *tsdb.Config, ledger *ship.Ledger, bucket strin
 	if bucket != "doubted" {
 		require.NoError(b.t, objects.Probe(b.t.Context()))
 	}
-	cfg.Ship = true
-	cfg.Ledger = ship.DelayedLedger{Ledger: ledger}
-	cfg.Uploaded = ledger.Safe
-	cfg.Doubted = ledger.Doubted
-	cfg.Suspected = func(tsdb.Key, int64, int64) bool { return bucket == "suspected" }
-	b.leaving = shippedBlocks{shipper, ledger}
+	record := holdings.Open(filepath.Join(b.t.TempDir(), "holdings.json"), time.Time{}, slog.New(slog.DiscardHandler))
+	node := fakeNode{shipper: shipper, suspects: bucket == "suspected"}
+	inBucket := copies.New(ledger, objects, record, node, node)
+	cfg.Bucket = inBucket
+	b.leaving = inBucket
 }
+
+// fakeNode implements copies.Node and copies.Clock.
+type fakeNode struct {
+	shipper  *ship.Shipper
+	suspects bool
+}
+
+func (fakeNode) State() *state.State                     { return nil }
+func (n fakeNode) Shipper() *ship.Shipper                { return n.shipper }
+func (n fakeNode) IsSuspected(string, int64, int64) bool { return n.suspects }
+func (fakeNode) Now() time.Time                          { return time.Now() }
+func (fakeNode) DeletionTime() time.Time                 { return time.Now() }
 
 func (b *localBlock) write(dir string) (promtsdb.BlockMeta, error) {
 	w, err := blockdir.NewWriter(dir, 1<<16)
@@ -106,4 +122,4 @@ func (b *localBlock) isDropped() bool {
 	return len(b.blocks()) == 0
 }
 
-func (b *localBlock) isLeftToBucket() bool { return b.leaving != nil && b.leaving.Safe(b.key, b.id) }
+func (b *localBlock) isLeftToBucket() bool { return b.leaving != nil && b.leaving.HasCopy(b.key, b.id) }

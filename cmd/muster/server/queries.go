@@ -11,7 +11,6 @@ import (
 	"github.com/muster-metrics/muster/api/tokenuse"
 	"github.com/muster-metrics/muster/api/usage"
 	"github.com/muster-metrics/muster/cluster/consensus"
-	"github.com/muster-metrics/muster/cluster/fanout"
 	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/peers"
@@ -22,12 +21,6 @@ import (
 // tenant authentication that queries and writes share.
 func (n *Node) newQueries() {
 	log := n.component("api")
-	n.members = fanout.New(fanout.Config{
-		Self:   n.cfg.Name,
-		State:  n.Cluster.State,
-		Health: n.Cluster.Health,
-		Dial:   n.Door.Dial,
-	})
 	n.newUsage()
 	memory := n.readMemory
 	memory.SpillTo(budget.SpillConfig{Dir: n.cfg.DataDir, HasSpace: n.TSDB.Space().FitsTemporary})
@@ -35,7 +28,7 @@ func (n *Node) newQueries() {
 	n.reader.LimitMemory(memory)
 	n.reader.ReadAdopted(n.Custodian)
 	n.reader.ReportWatermarks(n.watermarks.Answer)
-	n.reader.ReportShipped(n.shippedTo)
+	n.reader.ReportShipped(n.shippedRanges().ShippedTo)
 	if b := n.Bucket; b != nil {
 		b.exchange = n.newHoldingsExchange()
 		b.members.Connect(b.Shipper, n.members, n.reader, n.Door.Dial, n.Cluster.State)
@@ -95,13 +88,13 @@ func (n *Node) newQueries() {
 // newTokenUses builds the component that records the last use of tenant tokens.
 func (n *Node) newTokenUses() {
 	n.tokenUses = tokenuse.New(tokenuse.Config{
-		State:  n.Cluster.State,
-		Now:    n.now,
-		File:   n.DataDir.Join("token-uses.json"),
-		Timing: n.cfg.Timing,
-		Log:    n.component("tokens"),
+		Members: n.members,
+		State:   n.Cluster.State,
+		Now:     n.now,
+		File:    n.DataDir.Join("token-uses.json"),
+		Timing:  n.cfg.Timing,
+		Log:     n.component("tokens"),
 	})
-	n.tokenUses.Connect(n.members)
 	n.Cluster.OnChange(func(c consensus.Change) { n.tokenUses.Observe(c.Old, c.New, c.Keys) })
 	n.Reg.MustRegister(n.tokenUses)
 }

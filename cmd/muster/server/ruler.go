@@ -17,8 +17,9 @@ const minRuleConcurrency = 8
 // newArrivals builds the component that notices late and stopped senders.
 func (n *Node) newArrivals() {
 	n.arrivals = arrivals.New(arrivals.Config{
-		State: n.Cluster.State,
-		Now:   n.now,
+		Members: n.members,
+		State:   n.Cluster.State,
+		Now:     n.now,
 		Leaderless: func() bool {
 			_, known := n.Cluster.Leader()
 			return !known
@@ -34,7 +35,6 @@ func (n *Node) newArrivals() {
 func (n *Node) newRuler() {
 	log := n.component("rules")
 	n.newNotifier()
-	n.arrivals.Connect(n.members)
 	concurrency := func() int { return max(int(n.Cluster.State().QuerySettings().Concurrency), minRuleConcurrency) }
 	n.ruleGate = querylimit.NewGate(concurrency)
 	n.slowRuleGate = querylimit.NewGate(concurrency)

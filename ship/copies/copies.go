@@ -1,0 +1,95 @@
+// Package copies tells a node's storage which of its blocks have a copy in the bucket.
+//
+// This file and tsdb/bucket.go hold the whole rule for deleting a local block. This file establishes the facts, and
+// that one combines them with a block's age:
+//
+//	retention            needs MayDelete, and no suspicion
+//	drop for disk space  needs Uploaded, and neither a doubt nor a suspicion
+//	removal of the node  needs HasCopy; other blocks are copied to another node
+//
+// A new condition on the bucket belongs into one of these methods. A new fact needs a method of tsdb.Bucket and a
+// parameter of New, so that the compiler demands it. The table test in cmd/muster/server/localblocks_test.go has a row or
+// a column for each.
+package copies
+
+import (
+	"context"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/holdings"
+	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/adopted"
+)
+
+// A Node provides the facts and components that change, or are built after the storage.
+type Node interface {
+	State() *state.State
+	Shipper() *ship.Shipper
+	// IsSuspected reports whether a live member suspects a tenant's block in a time range, whose end is exclusive.
+	IsSuspected(tenant string, mint, maxt int64) bool
+}
+
+// A Clock has a node's two times.
+type Clock interface {
+	Now() time.Time
+	// DeletionTime returns the zero time while nothing may be deleted.
+	DeletionTime() time.Time
+}
+
+// Copies implements tsdb.Bucket, adopted.Bucket and decommission.Bucket. It is safe for concurrent use.
+type Copies struct {
+	ledger   *ship.Ledger
+	objects  *ship.MonitoredBucket
+	holdings *holdings.Record
+	node     Node
+	clock    Clock
+}
+
+// New returns the copies that a ledger records for a bucket.
+func New(ledger *ship.Ledger, objects *ship.MonitoredBucket, record *holdings.Record, node Node, clock Clock) *Copies {
+	return &Copies{ledger: ledger, objects: objects, holdings: record, node: node, clock: clock}
+}
+
+// Uploaded reports whether the bucket has a block's samples, unless it is Doubted.
+func (c *Copies) Uploaded(key tsdb.Key, block ulid.ULID) bool {
+	return c.ledger.Safe(key.Tenant, key.Incarnation, block)
+}
+
+// MayDelete reports whether a block has been in the bucket long enough for its readers to discover it.
+func (c *Copies) MayDelete(key tsdb.Key, block ulid.ULID) bool {
+	return ship.DelayedLedger{Ledger: c.ledger, Now: c.clock.DeletionTime}.Safe(key.Tenant, key.Incarnation, block)
+}
+
+// HasCopy reports whether a block is uploaded to a bucket that is not doubted.
+func (c *Copies) HasCopy(key tsdb.Key, block ulid.ULID) bool {
+	return !c.Doubted() && c.Uploaded(key, block)
+}
+
+// Doubted reports whether it is unconfirmed that the configured bucket is the one that got this node's uploads.
+func (c *Copies) Doubted() bool { return c.ledger.Doubted() }
+
+// Suspected reports whether the bucket's copy of a time range may be damaged.
+func (c *Copies) Suspected(key tsdb.Key, mint, maxt int64) bool {
+	return c.node.IsSuspected(key.Tenant, mint, maxt)
+}
+
+// MustShip reports whether this node must upload a tenant's blocks that it has taken over from another
+// node's store. That is the case unless the original node has uploaded them, or is still a member and
+// will upload them.
+func (c *Copies) MustShip(id adopted.StoreID, key tsdb.Key) bool {
+	st := c.node.State()
+	s := st.StoreByID(id[:])
+	return s != nil && !s.GetInBucket() && st.Holder(ring.Store(s.GetNumber())) == nil &&
+		st.TenantWithData(key.Tenant).GetIncarnation() == key.Incarnation
+}
+
+// Ship uploads the blocks that are missing from the bucket, and verifies them.
+func (c *Copies) Ship(ctx context.Context) error {
+	_, err := c.node.Shipper().Sync(ctx)
+	return err
+}
