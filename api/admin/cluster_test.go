@@ -24,7 +24,7 @@ func (b *testNode) status() Status {
 	return st
 }
 
-func (o Status) node(name string) NodeStatus {
+func nodeIn(o Status, name string) NodeStatus {
 	for _, n := range o.Nodes {
 		if n.Name == name {
 			return n
@@ -52,7 +52,7 @@ func TestThreeNodes(t *testing.T) {
 		for _, n := range []*testNode{n1, n2, n3} {
 			testkit.Until(t, n.name+" sees three healthy voters", func() bool {
 				st := n.status()
-				return st.Healthy && st.FailureTolerance == 1 && len(st.Nodes) == 3 && st.Rings[0].Moving == 0 && st.node("n3").Slots == 16
+				return st.Healthy && st.FailureTolerance == 1 && len(st.Nodes) == 3 && st.Rings[0].Moving == 0 && nodeIn(st, "n3").Slots == 16
 			})
 		}
 
@@ -85,7 +85,7 @@ func TestThreeNodes(t *testing.T) {
 		n1.call("PUT", "/rings/default", `{"replication_factor":2}`, 200)
 		testkit.Until(t, "the ring follows", func() bool {
 			st := n1.status()
-			return st.Rings[0].Moving == 0 && st.node("n1").Slots+st.node("n2").Slots+st.node("n3").Slots == 32
+			return st.Rings[0].Moving == 0 && nodeIn(st, "n1").Slots+nodeIn(st, "n2").Slots+nodeIn(st, "n3").Slots == 32
 		})
 		n1.call("DELETE", "/cluster/members/n3?dry_run=true", "", 200)
 		n1.refused("DELETE", "/cluster/members/n3?force=true", "", 409, "") // forced removal is refused while the node still responds

@@ -21,7 +21,7 @@ type Disruption struct {
 }
 
 // DisruptionOf returns nil while there is a leader and all nodes work. It sends no request.
-func DisruptionOf(n Node, st *state.State, t *clusterpb.Tenant, healths []*clusterpb.Health) *Disruption {
+func DisruptionOf(n statusNode, st *state.State, t *clusterpb.Tenant, healths []*clusterpb.Health) *Disruption {
 	healths = markLateAsFailed(healths)
 	_, led := n.Leader()
 	if led && !slices.ContainsFunc(healths, hasFailed) {

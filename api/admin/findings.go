@@ -36,7 +36,7 @@ func findingsOf(h *clusterpb.Health, now time.Time) (all []finding) {
 	switch ends := time.UnixMilli(g.GetCertificateExpiresMs()); {
 	case g.GetCertificateExpiresMs() == 0:
 	case !ends.After(now):
-		add(alarmNodeCertificate, "muster cert renew", "its certificate expired at %s: muster cert renew", momentText(ends))
+		add(alarmNodeCertificate, "muster cert renew", "its certificate expired at %s: muster cert renew", timeText(g.GetCertificateExpiresMs()))
 	case ends.Sub(now) < minCertificateLife:
 		add(alarmNodeCertificate, "muster cert renew", "its certificate expires in %s: muster cert renew", daysText(ends.Sub(now)))
 	}

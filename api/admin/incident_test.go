@@ -18,7 +18,7 @@ import (
 
 // A failedCluster is a cluster of voters as n1 sees it. Tenant a has alerting rules, unless noRules is set.
 type failedCluster struct {
-	Node
+	statusNode
 
 	nodes                  int
 	down, full, rolledBack string // lists of nodes

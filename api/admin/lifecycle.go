@@ -189,7 +189,7 @@ func (a *lifecycleAPI) awaitApplied(ctx context.Context) (o Outcome) {
 				continue
 			}
 			o.Pending = append(o.Pending, name)
-			done = done && !alive(h)
+			done = done && !health.HeardWithin(h, health.ContactTimeout(h))
 		}
 		slices.Sort(o.Applied)
 		slices.Sort(o.Pending)

@@ -2,11 +2,10 @@ package admin
 
 import (
 	"encoding/json"
+	"slices"
 	"strings"
 	"testing"
 	"time"
-
-	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -16,7 +15,7 @@ import (
 func TestTheStatusTellsOfRepairs(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
-		well, d := healthyView(t), newDocument(t)
+		st, d := newCluster(t).node.State(), newDocument(t)
 		began := time.Now().Add(-time.Minute).UnixMilli()
 		long := time.Now().Add(-time.Hour).UnixMilli()
 		for _, c := range []struct {
@@ -33,13 +32,11 @@ func TestTheStatusTellsOfRepairs(t *testing.T) {
 			{name: "away", repair: &clusterpb.Repair{SinceMs: long, Minutes: 14, HeldUpBy: "n2 does not answer"}, away: true, state: "away"},
 		} {
 			t.Log(c.name)
-			s := well
-			s.healths = []*clusterpb.Health{proto.CloneOf(well.healths[0])}
-			s.healths[0].Report.Repair = c.repair
+			healths := []*clusterpb.Health{{Role: "leader", Report: &clusterpb.Report{Node: "n1", Ready: true, Repair: c.repair}}}
 			if c.away {
-				s.healths[0].LastContactMs = 60_000
+				healths[0].LastContactMs = 60_000
 			}
-			o := statusOf(s.st, s.healths, "n1", nil, state.PlanSlots, time.Now())
+			o := Judge(StatusInputs{State: st, Healths: healths, Leader: "n1", Plan: state.PlanSlots, Now: time.Now()})
 			text, err := json.Marshal(o)
 			ok(t, err)
 			d.fits("status", d.at("components", "schemas", "Status"), text)
@@ -50,7 +47,12 @@ func TestTheStatusTellsOfRepairs(t *testing.T) {
 			if warns := strings.Contains(strings.Join(o.Warnings, "\n"), "cannot fetch them: n2 does not answer"); warns != c.warns || o.Healthy == c.away {
 				t.Errorf("healthy %v, warnings %q", o.Healthy, o.Warnings)
 			}
-			if check := s.resultOf("repairs"); check.OK == c.warns || got != nil && !c.warns && check.Detail != got.Text {
+			checks := Verify(VerifyInputs{State: st, Healths: healths, Leader: "n1", Now: time.Now()}).Checks
+			var names []string
+			for _, check := range checks {
+				names = append(names, check.Name)
+			}
+			if check := checks[slices.Index(names, "repairs")]; check.OK == c.warns || got != nil && !c.warns && check.Detail != got.Text {
 				t.Errorf("the check says %+v", check)
 			}
 		}

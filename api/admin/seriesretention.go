@@ -209,7 +209,7 @@ func restoredRetentionWarnings(st, next *state.State) (texts []string) {
 const maxShortenedAlarms = 10
 
 // addShortenedRetentions warns of each series_retention that is about to erase samples for the first time.
-func (o *Status) addShortenedRetentions(st *state.State) {
+func (o *Status) addShortenedRetentions(st *state.State, undoCommand func(string, *clusterpb.SeriesRetentionChange) string) {
 	var others []string
 	for i, t := range shortenedTenants(st) {
 		if i >= maxShortenedAlarms {
@@ -217,10 +217,11 @@ func (o *Status) addShortenedRetentions(st *state.State) {
 			continue
 		}
 		change := t.GetSeriesRetentionChange()
-		o.warn(alarmSeriesRetention, []Step{
-			{When: "shows the hidden series and times", Command: "muster series deletions --tenant " + shell.Word(t.GetId())},
-			{When: "brings the samples back", Command: undoCommand(t.GetId(), change)},
-		}, "tenant %s: %s", t.GetId(), shortenedText(change))
+		next := []Step{{When: "shows the hidden series and times", Command: "muster series deletions --tenant " + shell.Word(t.GetId())}}
+		if undoCommand != nil {
+			next = append(next, Step{When: "brings the samples back", Command: undoCommand(t.GetId(), change)})
+		}
+		o.warn(alarmSeriesRetention, next, "tenant %s: %s", t.GetId(), shortenedText(change))
 	}
 	if len(others) > 0 {
 		o.warn(alarmSeriesRetention, []Step{{When: "shows the hidden series and times", Command: "muster series deletions"}},

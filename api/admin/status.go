@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-metrics/muster/api/tokenuse"
 	"github.com/muster-metrics/muster/cluster"
 	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
@@ -155,21 +156,38 @@ func (a *clusterAPI) status(w http.ResponseWriter, r *http.Request) {
 		stale = a.node.WhyNoLeader()
 	}
 	a.stamp(w, r, st)
-	status := statusOf(st, healthsOf(a.node), leader, stale, a.plans.forRequest(r), a.node.Time())
-	if a.cfg.StoppedTenants != nil {
-		status.addStoppedTenants(a.cfg.StoppedTenants())
+	in := StatusInputs{
+		State: st, Healths: healthsOf(a.node), Leader: leader, Stale: stale, Now: a.node.Time(),
+		Plan: a.plans.forRequest(r), TokenAlarms: a.cfg.TokenUses.Alarms(st), UndoCommand: undoCommand,
 	}
-	status.addTokens(st, a.cfg.TokenUses.Alarms(st), a.node.Time())
+	if a.cfg.StoppedTenants != nil {
+		in.StoppedTenants = a.cfg.StoppedTenants()
+	}
+	status := Judge(in)
 	if address := st.Member(a.cfg.Name).GetHttpAddress(); address != "" {
 		status.NodeURL = "http://" + address + "/"
 	}
 	send(w, http.StatusOK, status)
 }
 
+// statusNode is the subset of cluster.Node that returns a node's local view. None of its methods sends a request.
+type statusNode interface {
+	State() *state.State
+	Health() []*clusterpb.Health
+	// Time returns the cluster time.
+	Time() time.Time
+	// LastHeard returns the time of a member's last contact with this node or with a leader, or the
+	// zero time if there was none.
+	LastHeard(name string) time.Time
+	Leader() (string, bool)
+	// WhyNoLeader explains from local knowledge why Leader returns false.
+	WhyNoLeader() error
+}
+
 // healthsOf returns the health of all members. A new leader has contact times only for members that
 // have responded to it. For the other members, healthsOf uses the last contact with any node, but
 // never reports it as recent.
-func healthsOf(n Node) []*clusterpb.Health {
+func healthsOf(n statusNode) []*clusterpb.Health {
 	all := n.Health()
 	for i, h := range all {
 		if h.GetLastContactMs() >= 0 {
@@ -183,11 +201,33 @@ func healthsOf(n Node) []*clusterpb.Health {
 	return all
 }
 
-// statusOf evaluates the cluster from the members' health reports to the leader. The stale argument
-// is the reason why this node's control state may be outdated, or nil if it is current. Without a
-// planner, the status omits slot moves.
-func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale error, plan state.Planner, at time.Time) Status {
-	sure, now := markLateAsFailed(healths), at.UnixMilli()
+// StatusInputs holds the facts from which Judge derives the status. Judge does not modify them.
+type StatusInputs struct {
+	State *state.State
+	// Healths has the members' reports, as healthsOf returns them.
+	Healths []*clusterpb.Health
+	// Leader is the leader's name, or "" if none is known.
+	Leader string
+	// Stale is the reason why State may be outdated, or nil if it is current.
+	Stale error
+	// Now is the cluster time.
+	Now time.Time
+
+	// Plan places a ring's slots. If it is nil, the status omits slot moves.
+	Plan state.Planner
+	// StoppedTenants has the last write of each tenant whose senders have stopped.
+	StoppedTenants map[string]time.Time
+	// TokenAlarms lists the tenant tokens that are refused, or expire while they are in use.
+	TokenAlarms []tokenuse.Alarm
+	// UndoCommand returns the command that undoes a change of a tenant's series_retention. If it is nil, the
+	// warning about the change omits that step.
+	UndoCommand func(tenant string, change *clusterpb.SeriesRetentionChange) string
+}
+
+// Judge returns the status of the cluster.
+func Judge(in StatusInputs) Status {
+	st, healths, leader, stale := in.State, in.Healths, in.Leader, in.Stale
+	sure, now := markLateAsFailed(healths), in.Now.UnixMilli()
 	o := Status{
 		Cluster: st.Cluster().GetName(), ID: st.Cluster().GetId(), Leader: leader, Revision: st.Revision(), Rings: []RingStatus{}, Nodes: []NodeStatus{},
 		ClusterVersion: st.Version(), SpokenVersion: supportedVersion(healths), Maintenance: st.Settings().GetMaintenance(),
@@ -205,7 +245,7 @@ func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale
 		o.Local = true
 		o.problem(alarmNoLeader, nil, "no leader is known")
 	}
-	o.addFindings(st, healths, sure, plan, at)
+	o.addFindings(in, sure)
 	if r := votersOf(healths); r.Voters > 0 && r.Heard < r.Needed && stale == nil {
 		o.problem(alarmFewVoters, nil, "%d of %d voters are responding, %d are needed", r.Heard, r.Voters, r.Needed)
 	}
@@ -220,6 +260,8 @@ func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale
 	if stale == nil || o.Incident != nil { // otherwise, the first problem is the cause
 		o.putFailedNodesFirst()
 	}
+	o.addStoppedTenants(in.StoppedTenants)
+	o.addTokens(st, in.TokenAlarms, in.Now)
 	return o
 }
 

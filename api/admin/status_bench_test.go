@@ -42,7 +42,7 @@ func BenchmarkStatus(b *testing.B) {
 				defer func() { b.ReportMetric(float64(processorTime(b)-began)/float64(b.N), "cpu-ns/op") }()
 				for b.Loop() {
 					w := httptest.NewRecorder()
-					send(w, http.StatusOK, statusOf(st, healths, "n1", nil, plans.plan, time.Now()))
+					send(w, http.StatusOK, Judge(StatusInputs{State: st, Healths: healths, Leader: "n1", Plan: plans.plan, Now: time.Now()}))
 					if w.Code != http.StatusOK {
 						b.Fatal(w.Body)
 					}

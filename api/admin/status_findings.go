@@ -1,18 +1,15 @@
 package admin
 
 import (
-	"time"
-
 	"github.com/muster-metrics/muster/cluster/health"
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
 // addFindings adds the problems and warnings of all checks. In sure, members whose report is late count as failed.
-func (o *Status) addFindings(st *state.State, healths, sure []*clusterpb.Health, plan state.Planner, at time.Time) {
-	now := at.UnixMilli()
+func (o *Status) addFindings(in StatusInputs, sure []*clusterpb.Health) {
+	st, healths, now := in.State, in.Healths, in.Now.UnixMilli()
 	for _, r := range st.Rings() {
-		o.addRing(st, r, healths, plan)
+		o.addRing(st, r, healths, in.Plan)
 	}
 	o.addNodes(st, healths)
 	o.addTakenAddresses(healths)
@@ -26,7 +23,7 @@ func (o *Status) addFindings(st *state.State, healths, sure []*clusterpb.Health,
 	o.addDrops(healths)
 	o.addRefusals(healths)
 	o.addLosses(healths)
-	o.addServedCertificates(healths, at)
+	o.addServedCertificates(healths, in.Now)
 	o.addUnpromoted(st, healths)
 	o.addDeltas(healths)
 	o.addMergedScopes(st, healths)
@@ -41,7 +38,7 @@ func (o *Status) addFindings(st *state.State, healths, sure []*clusterpb.Health,
 	o.addDoubledMetrics(st, healths)
 	o.Bucket = bucketStatusOf(healths, now)
 	o.addUnusedBucketRetention(st, healths)
-	o.addShortenedRetentions(st)
+	o.addShortenedRetentions(st, in.UndoCommand)
 	for _, name := range nodesWithoutBucket(healths) {
 		o.nodeWarning(alarmOtherBucket, name, onNode(name, "grep OBJSTORE /etc/muster/muster.env"), "%s has no bucket, unlike other nodes: its blocks stay on its disk", name)
 	}

@@ -36,14 +36,14 @@ func noProblems() problemCounts {
 
 type problemCollector struct {
 	name      string
-	node      Node
+	node      statusNode
 	counts    timing.Amortized[problemCounts] // the status of a thousand nodes takes 0.3s
 	shortened timing.Amortized[int]
 }
 
 // NewProblemCollector exports the status' problems by kind. It uses the named node's local view, so a scrape sends no
 // request and needs no leader. A node without a cluster exports zeros.
-func NewProblemCollector(name string, node Node) prometheus.Collector {
+func NewProblemCollector(name string, node statusNode) prometheus.Collector {
 	return &problemCollector{name: name, node: node}
 }
 
@@ -75,7 +75,7 @@ func (c *problemCollector) count() problemCounts {
 	if leader != c.name && !alive(health.Of(healths, leader)) {
 		leader = ""
 	}
-	status := statusOf(st, healths, leader, nil, nil, now)
+	status := Judge(StatusInputs{State: st, Healths: healths, Leader: leader, Now: now})
 	isSpare := sync.OnceValue(func() bool { return health.ServesWithoutImpaired(st, healths, now.UnixMilli()) })
 	for _, alarm := range status.Alarms {
 		isOwn := alarm.kind == alarmNoLeader || (alarm.Node == c.name && alarm.kind != alarmNodeDown)

@@ -16,7 +16,7 @@ import (
 
 // localView is a node that panics in every method that needs another member.
 type localView struct {
-	Node
+	statusNode
 	st     *state.State
 	leader string
 	health *clusterpb.Health

@@ -12,6 +12,11 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
+// statusOf returns the status for the inputs that most tests vary.
+func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale error, plan state.Planner, now time.Time) Status {
+	return Judge(StatusInputs{State: st, Healths: healths, Leader: leader, Stale: stale, Plan: plan, Now: now})
+}
+
 func TestTheStatusReportsAFailingBucket(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -45,18 +50,18 @@ func TestTheStatusReportsAFailingBucket(t *testing.T) {
 func TestTheStatusNamesDamagedBlocksAndClosedTenants(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
-		b := newCluster(t)
-		b.call("PUT", "/tenants/a", `{"shards":"all"}`, 200)
+		b := newState(t, 1, 64)
+		b.Apply(&clusterpb.PutTenant{Id: "a", Spec: &clusterpb.TenantSpec{Shards: new(int64(state.ShardsAll))}})
 		h := &clusterpb.Health{Role: "leader", Report: &clusterpb.Report{
 			Node: "n1", Ready: true, DamagedBlocksTotal: 1,
 			DamagedBlocks: []*clusterpb.DamagedBlock{{Tenant: "a", Block: "01X", Cause: "index is empty", Folder: "/data/01X.damaged"}},
 		}}
-		o := statusOf(b.node.State(), []*clusterpb.Health{h}, "n1", nil, state.PlanSlots, time.Now())
+		o := statusOf(b.State(), []*clusterpb.Health{h}, "n1", nil, state.PlanSlots, time.Now())
 		if !o.Healthy || !strings.Contains(strings.Join(o.Warnings, "\n"), "n1 has damaged blocks: 01X of tenant a (index is empty): the node skips them") {
 			t.Errorf("healthy %v, problems %q, warnings %q", o.Healthy, o.Problems, o.Warnings)
 		}
 		h.Report.ClosedTenants = []*clusterpb.ClosedTenant{{Tenant: "a", Cause: "too many open files"}}
-		o = statusOf(b.node.State(), []*clusterpb.Health{h}, "n1", nil, state.PlanSlots, time.Now())
+		o = statusOf(b.State(), []*clusterpb.Health{h}, "n1", nil, state.PlanSlots, time.Now())
 		if o.Healthy || !strings.Contains(strings.Join(o.Problems, "\n"), "tenant a: writes to 64 slots get 503, because n1 cannot open it: too many open files") {
 			t.Errorf("healthy %v, problems %q", o.Healthy, o.Problems)
 		}
@@ -88,7 +93,7 @@ func TestEachAlarmHasACommand(t *testing.T) {
 // newLeader is a fake node that has just been elected and has had no contact with other members
 // yet.
 type newLeader struct {
-	Node
+	statusNode
 	heard map[string]time.Time
 }
 

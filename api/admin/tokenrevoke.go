@@ -105,13 +105,16 @@ func namedTokens(t *clusterpb.Tenant, name string) (named []tokenuse.Owned) {
 	return named
 }
 
+// maxTokenChoices limits how many tokens the error about an ambiguous name lists.
+const maxTokenChoices = 10
+
 // revocationByName returns the revocation of the only token with a name, or an error that lists the tokens.
 func (a *api) revocationByName(r *http.Request, st *state.State, named []tokenuse.Owned) (change, error) {
 	if len(named) == 1 {
 		return a.revocation(r, named[0].Tenant, named[0].Token.GetId()), nil
 	}
 	var choices []string
-	for _, o := range named[:min(len(named), maxNamedTokens)] {
+	for _, o := range named[:min(len(named), maxTokenChoices)] {
 		facts := "tenant " + o.Tenant + ", created " + timeText(o.Token.GetCreatedMs())
 		if next := state.ReplacementOf(st.Tenant(o.Tenant), o.Token); next != nil {
 			facts += ", replaced by " + next.GetId()

@@ -31,21 +31,45 @@ type check struct {
 	Next   string `json:"next,omitempty"`
 }
 
-// clusterView holds the inputs to the checks of `muster cluster verify`.
+// VerifyInputs holds the facts that Verify checks. Verify does not modify them.
+type VerifyInputs struct {
+	State *state.State
+	// Healths has the members' reports, as healthsOf returns them.
+	Healths []*clusterpb.Health
+	// Servers compares the Raft configuration with the member list.
+	Servers cluster.Servers
+	// Leader is the leader's name, or "" if none is known.
+	Leader string
+	// Stale is the reason why State may be outdated, or nil if it is current.
+	Stale error
+	// Checked is the revision at which all nodes were asked to report their state hash, or 0 if
+	// that request failed.
+	Checked uint64
+	// Now is the time on this node's clock.
+	Now time.Time
+	// Skew is the cluster time minus Now.
+	Skew time.Duration
+}
+
+// Verify runs the checks of `muster cluster verify`.
+func Verify(in VerifyInputs) Verification {
+	s := clusterView{
+		st: in.State, healths: in.Healths, servers: in.Servers, leader: in.Leader, stale: in.Stale,
+		checked: in.Checked, now: in.Now, skew: in.Skew,
+	}
+	return s.verify()
+}
+
+// clusterView is the receiver of the checks. It holds the fields of VerifyInputs, and the alarms that follow from them.
 type clusterView struct {
 	st      *state.State
 	healths []*clusterpb.Health
 	servers cluster.Servers
 	leader  string
-	// stale is the reason why this node's control state may be outdated, or nil if it is
-	// current.
-	stale error
-	// checked is the revision at which all nodes were asked to report their state hash,
-	// or 0 if that request failed.
+	stale   error
 	checked uint64
 	now     time.Time
-	// skew is the cluster time minus now.
-	skew time.Duration
+	skew    time.Duration
 	// alarms is set by verify.
 	alarms []Alarm
 }
@@ -59,16 +83,16 @@ func (a *clusterAPI) verify(w http.ResponseWriter, r *http.Request) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), a.cfg.ChangeTimeout)
 	defer cancel()
-	s := clusterView{}
-	if s.checked, s.stale = a.checkState(ctx, callerOf(r)); s.stale == nil {
-		a.awaitStateCheck(ctx, s.checked)
+	var in VerifyInputs
+	if in.Checked, in.Stale = a.checkState(ctx, callerOf(r)); in.Stale == nil {
+		a.awaitStateCheck(ctx, in.Checked)
 		pollReports(ctx, a.node, func() bool { return len(failingLinks(a.node.Health())) == 0 }) // a node may just have started
 	}
-	s.leader, _ = a.node.Leader()
-	s.st, s.healths, s.servers, s.now = a.node.State(), healthsOf(a.node), a.node.Servers(), time.Now()
-	s.skew = a.node.Time().Sub(s.now)
-	a.stamp(w, r, s.st)
-	send(w, http.StatusOK, s.verify())
+	in.Leader, _ = a.node.Leader()
+	in.State, in.Healths, in.Servers, in.Now = a.node.State(), healthsOf(a.node), a.node.Servers(), time.Now()
+	in.Skew = a.node.Time().Sub(in.Now)
+	a.stamp(w, r, in.State)
+	send(w, http.StatusOK, Verify(in))
 }
 
 // checkEvery is how long verify requests reuse a comparison of the nodes' state hashes. Each
@@ -145,7 +169,7 @@ func (s clusterView) runChecks() Verification {
 
 // allAlarms returns the status' alarms, and the findings that the status omits for failed and departing nodes.
 func (s clusterView) allAlarms() []Alarm {
-	all := statusOf(s.st, s.healths, s.leader, s.stale, nil, s.now.Add(s.skew)).Alarms
+	all := Judge(StatusInputs{State: s.st, Healths: s.healths, Leader: s.leader, Stale: s.stale, Now: s.now.Add(s.skew)}).Alarms
 	for _, h := range s.healths {
 		node := h.GetReport().GetNode()
 		for _, f := range findingsOf(h, s.now) {

@@ -14,11 +14,24 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
+// newState returns the control state of a new cluster whose only member is n1.
+func newState(t *testing.T, replicationFactor, slots uint32) *statetest.Cluster {
+	t.Helper()
+	c := statetest.From(t, time.Now, state.EmptyState())
+	store := statetest.StoreID("n1")
+	c.Apply(&clusterpb.InitCluster{
+		Name: "test", Id: strings.Repeat("0a", 16), StoreId: store[:], ReplicationFactor: replicationFactor, Slots: slots,
+		Member: &clusterpb.Member{Name: "n1", Address: "127.0.0.1:1", KeyHash: make([]byte, 32)},
+
+		ClusterVersion: uint32(state.NewestVersion), AutoShards: true,
+	})
+	return c
+}
+
 // healthyView returns the inputs to `muster cluster verify` for a healthy single-node cluster.
 func healthyView(t *testing.T) clusterView {
 	t.Helper()
-	b := newCluster(t)
-	st := b.node.State()
+	st := newState(t, 1, 64).State()
 	now := time.Now()
 	return clusterView{
 		st: st, leader: "n1", checked: 9, now: now, servers: cluster.Servers{Voters: 1, Wanted: 1},
@@ -129,11 +142,10 @@ func TestEachCheckCanFail(t *testing.T) {
 func TestChecksOfTheStateItself(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
-		b := startNode(t, "n1")
-		b.call("POST", "/cluster/init", `{"name":"test","replication_factor":3,"slots":16}`, 200)
-		b.call("PUT", "/tenants/a", `{}`, 200)
-		b.call("DELETE", "/tenants/a?now=true", "", 200)
-		s := clusterView{st: b.node.State(), now: time.Now()}
+		b := newState(t, 3, 16)
+		b.PutTenant("a")
+		b.Apply(&clusterpb.DeleteTenant{Id: "a", Now: true})
+		s := clusterView{st: b.State(), now: time.Now()}
 		if c := s.resultOf("rings"); c.OK || !strings.Contains(c.Detail, "16 of 16 slots have fewer than 3 replicas") || !strings.Contains(c.Detail, "below their quorum") {
 			t.Errorf("one node for three replicas: %+v", c)
 		}
@@ -160,20 +172,6 @@ func TestChecksOfTheStateItself(t *testing.T) {
 		if c := s.checkEpochs(); !c.OK || c.Detail != "1 open" {
 			t.Errorf("an epoch that has just ended: %+v", c)
 		}
-		var v Verification
-		b.call("GET", "/cluster/verify", "", 200).as(&v)
-		before, began := b.node.State().Revision(), time.Now()
-		for range 5 { // repeated verifications must not each append a Raft entry
-			b.call("GET", "/cluster/verify", "", 200).as(&v)
-		}
-		if most := before + uint64(time.Since(began)/checkEvery) + 1; b.node.State().Revision() > most {
-			t.Errorf("revision %d, at most %d after five verifications", b.node.State().Revision(), most)
-		}
-		if v.Healthy || v.Cluster != "test" || len(v.Checks) < 10 {
-			t.Errorf("%+v", v)
-		}
-		stranger := startNode(t, "n2")
-		stranger.refused("GET", "/cluster/verify", "", 503, "")
 	})
 }
 
@@ -198,5 +196,29 @@ func TestAMissingVoteIsNoFaultRightAfterAJoin(t *testing.T) {
 		if c := s.checkVoters(); c.OK {
 			t.Errorf("later: %+v", c)
 		}
+	})
+}
+
+func TestRepeatedVerificationsShareARaftEntry(t *testing.T) {
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := startNode(t, "n1")
+		b.call("POST", "/cluster/init", `{"name":"test","replication_factor":3,"slots":16}`, 200)
+		b.call("PUT", "/tenants/a", `{}`, 200)
+		b.call("DELETE", "/tenants/a?now=true", "", 200)
+		var v Verification
+		b.call("GET", "/cluster/verify", "", 200).as(&v)
+		before, began := b.node.State().Revision(), time.Now()
+		for range 5 { // repeated verifications must not each append a Raft entry
+			b.call("GET", "/cluster/verify", "", 200).as(&v)
+		}
+		if most := before + uint64(time.Since(began)/checkEvery) + 1; b.node.State().Revision() > most {
+			t.Errorf("revision %d, at most %d after five verifications", b.node.State().Revision(), most)
+		}
+		if v.Healthy || v.Cluster != "test" || len(v.Checks) < 10 {
+			t.Errorf("%+v", v)
+		}
+		stranger := startNode(t, "n2")
+		stranger.refused("GET", "/cluster/verify", "", 503, "")
 	})
 }
