@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
@@ -78,7 +79,7 @@ func TestStatus(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newCluster(t)
-		var st Status
+		var st clusterstatus.Status
 		r := b.call("GET", "/cluster/status", "", 200)
 		r.as(&st)
 		if got := r.keys(); !slices.Equal(got, []string{
@@ -89,7 +90,7 @@ func TestStatus(t *testing.T) {
 		if !st.Healthy || st.Cluster != "test" || st.Leader != "n1" || st.FailureTolerance != 0 || st.Revision == 0 {
 			t.Errorf("status %+v", st)
 		}
-		if len(st.Rings) != 1 || st.Rings[0] != (RingStatus{"default", st.Rings[0].Revision, 1, 64, 0, 0, nil}) || st.Rings[0].Revision == 0 {
+		if len(st.Rings) != 1 || st.Rings[0] != (clusterstatus.RingStatus{"default", st.Rings[0].Revision, 1, 64, 0, 0, nil}) || st.Rings[0].Revision == 0 {
 			t.Errorf("rings %+v", st.Rings)
 		}
 		n := st.Nodes[0]

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/muster-metrics/muster/cluster/pki"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
@@ -306,5 +308,20 @@ func TestEveryRouteHasItsRole(t *testing.T) {
 		if tokenRoles[r] != noRole {
 			t.Errorf("%v may do something", r)
 		}
+	}
+}
+
+type staleNode struct{ Authority }
+
+func (staleNode) Stale() string { return "it lacks revision 7" }
+
+func TestAStaleNodeAcceptsNoOperatorToken(t *testing.T) {
+	for path, want := range map[string]int{"/api/v1/tenants": http.StatusServiceUnavailable, "/metrics": http.StatusNotFound} {
+		r := httptest.NewRequest(http.MethodGet, path, nil)
+		r.TLS = &tls.ConnectionState{}
+		r.Header.Set("Authorization", "Bearer any")
+		w := httptest.NewRecorder()
+		Authorize(staleNode{}, time.Now, writeAddress, http.NotFoundHandler()).ServeHTTP(w, r)
+		require.Equal(t, want, w.Code, path)
 	}
 }

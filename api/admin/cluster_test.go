@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
@@ -17,20 +18,20 @@ func (b *testNode) join(name, token string) *testNode {
 	return n
 }
 
-func (b *testNode) status() Status {
+func (b *testNode) status() clusterstatus.Status {
 	b.t.Helper()
-	var st Status
+	var st clusterstatus.Status
 	b.call("GET", "/cluster/status", "", 200).as(&st)
 	return st
 }
 
-func nodeIn(o Status, name string) NodeStatus {
+func nodeIn(o clusterstatus.Status, name string) clusterstatus.NodeStatus {
 	for _, n := range o.Nodes {
 		if n.Name == name {
 			return n
 		}
 	}
-	return NodeStatus{}
+	return clusterstatus.NodeStatus{}
 }
 
 // TestThreeNodes takes a cluster through joins, a removal and the loss of its quorum, using only

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"net/http"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -55,26 +54,6 @@ func memberWithDeparture(st *state.State, m *clusterpb.Member, healths []*cluste
 		}
 	}
 	return object{body, o.version}
-}
-
-// departureText summarizes a member's drain or removal in one line. It returns "" if the member is
-// not leaving.
-func departureText(st *state.State, m *clusterpb.Member, healths []*clusterpb.Health) string {
-	name, now := m.GetName(), time.Now().UnixMilli()
-	if d := health.DrainProgress(st, name, healths, now); d != nil {
-		text := "draining since " + timeText(d.SinceMs)
-		switch {
-		case health.IsStoppedAfterDrain(st, m, healths):
-			return "drained since " + timeText(d.SinceMs) + " and stopped; the drain ends when it restarts"
-		case len(d.WaitsFor) > 0:
-			return text + "; waits: " + strings.Join(d.WaitsFor, ", ")
-		}
-		return text + ", safe to stop"
-	}
-	if r := health.RemovalProgress(st, name, healths, now); r != nil {
-		return "being removed since " + timeText(r.SinceMs) + ", " + r.String()
-	}
-	return ""
 }
 
 // DepartureOutcome is the response to a drain or removal, including its effect on the cluster.

@@ -13,6 +13,7 @@
 //
 // The package keeps no state of its own. Each API object is a translation of a control state
 // object, and is defined in the file named after it. problem.go converts errors to responses.
+// api/clusterstatus judges the status and the verification; status.go and verify.go gather its inputs.
 //
 // Authorize enforces access control for the entire operator door, including the query API.
 package admin

@@ -4,6 +4,7 @@ import (
 	"encoding/hex"
 	"net/http"
 
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
@@ -30,26 +31,11 @@ type Member struct {
 	Removal        *removalObject `json:"removal,omitempty"`
 }
 
-func memberState(s clusterpb.MemberState) string {
-	switch s {
-	case clusterpb.MemberState_JOINING:
-		return "joining"
-	case clusterpb.MemberState_ACTIVE:
-		return "active"
-	case clusterpb.MemberState_DRAINING:
-		return "draining"
-	case clusterpb.MemberState_REMOVING:
-		return "removing"
-	default:
-		return "unknown"
-	}
-}
-
 func memberOf(st *state.State, m *clusterpb.Member) object {
 	return object{Member{
 		Name: m.GetName(), Incarnation: m.GetIncarnation(), Address: m.GetAddress(), HTTPAddress: m.GetHttpAddress(),
 		WriteAddress: m.GetWriteAddress(), StoreAddress: m.GetStoreAddress(), Zone: m.GetZone(),
-		State: memberState(m.GetState()), Weight: m.GetWeight(),
+		State: clusterstatus.MemberState(m.GetState()), Weight: m.GetWeight(),
 		Store: hex.EncodeToString(st.Store(ring.Store(m.GetStore())).GetId()), Version: m.GetVersion(),
 		provenance: provenanceOf(m),
 	}, m.GetVersion()}

@@ -1,13 +1,6 @@
 package admin
 
-import (
-	"maps"
-	"slices"
-	"strings"
-
-	"github.com/muster-metrics/muster/cluster/state"
-	"github.com/muster-metrics/muster/proto/clusterpb"
-)
+import "github.com/muster-metrics/muster/proto/clusterpb"
 
 // otlpObject is the API representation of a tenant's OTLP options.
 type otlpObject struct {
@@ -36,92 +29,4 @@ func (o *otlpObject) options() *clusterpb.OTLPOptions {
 	out := &clusterpb.OTLPOptions{PromoteScopeMetadata: o.Scopes, InheritsAttributes: o.Promote == nil}
 	override(&out.PromoteResourceAttributes, o.Promote)
 	return out
-}
-
-// addUnpromoted warns about tenants whose OTLP resources can be merged into the same series. It
-// ignores attributes that have been promoted since a node reported them.
-func (o *Status) addUnpromoted(st *state.State, healths []*clusterpb.Health) {
-	promoted := func(id string) []string { return st.TenantConfig(st.Tenant(id)).PromotedAttributes }
-	missing := map[string][]string{}
-	for _, h := range healths {
-		if !alive(h) {
-			continue
-		}
-		for _, r := range h.GetReport().GetUnpromotedAttributes() {
-			id := r.GetTenant()
-			for _, name := range r.GetAttributes() {
-				if !slices.Contains(promoted(id), name) && !slices.Contains(missing[id], name) {
-					missing[id] = append(missing[id], name)
-				}
-			}
-		}
-	}
-	for i, id := range slices.Sorted(maps.Keys(missing)) {
-		if i == maxNamedTenants {
-			o.warn(alarmOTLP, nil, "OTLP resources of more tenants can be merged; those tenants are listed once the first %d are corrected", maxNamedTenants)
-			return
-		}
-		slices.Sort(missing[id])
-		all := strings.Join(slices.Concat(promoted(id), missing[id]), ",")
-		command := "muster tenant set " + id + " --promote-resource-attributes " + all
-		if id == "" {
-			command = "muster settings set tenant_defaults.otlp.promote_resource_attributes=" + all
-		}
-		o.warn(alarmOTLP, []Step{{When: "promotes the attributes to labels", Command: command}},
-			"%s: OTLP resources that differ only in %s are merged into the same series, because they have no service.instance.id; add %s to otlp.promote_resource_attributes",
-			otlpSubject(id), strings.Join(missing[id], " or "), strings.Join(missing[id], ", "))
-	}
-}
-
-// otlpSubject names the tenant of a report about OTLP data.
-func otlpSubject(id string) string {
-	if id == "" {
-		return "requests that are split by tenant"
-	}
-	return "tenant " + id
-}
-
-// exampleMetrics returns one metric for each tenant in a list of the live members' reports.
-func exampleMetrics(healths []*clusterpb.Health, list func(*clusterpb.Report) []*clusterpb.TenantMetric) map[string]string {
-	examples := map[string]string{}
-	for _, h := range healths {
-		if !alive(h) {
-			continue
-		}
-		for _, m := range list(h.GetReport()) {
-			examples[m.GetTenant()] = m.GetMetric()
-		}
-	}
-	return examples
-}
-
-// addDeltas warns about tenants that send OTLP deltas.
-func (o *Status) addDeltas(healths []*clusterpb.Health) {
-	examples := exampleMetrics(healths, (*clusterpb.Report).GetDeltaMetrics)
-	for i, id := range slices.Sorted(maps.Keys(examples)) {
-		if i == maxNamedTenants {
-			o.warn(alarmOTLP, nil, "more tenants send OTLP deltas; they are listed once the first %d are corrected", maxNamedTenants)
-			return
-		}
-		o.warn(alarmOTLP, nil, "%s: OTLP metrics such as %q have delta temporality, so rate and increase give wrong results; "+
-			"send cumulative data, for example with the collector's deltatocumulative processor, or query with sum_over_time", otlpSubject(id), examples[id])
-	}
-}
-
-// addMergedScopes warns about tenants whose OTLP scopes write to the same series, unless they are promoted by now.
-func (o *Status) addMergedScopes(st *state.State, healths []*clusterpb.Health) {
-	examples := exampleMetrics(healths, (*clusterpb.Report).GetMergedScopes)
-	maps.DeleteFunc(examples, func(id, _ string) bool { return st.TenantConfig(st.Tenant(id)).PromoteScopes })
-	for i, id := range slices.Sorted(maps.Keys(examples)) {
-		if i == maxNamedTenants {
-			o.warn(alarmOTLP, nil, "OTLP scopes of more tenants are merged; those tenants are listed once the first %d are corrected", maxNamedTenants)
-			return
-		}
-		command := "muster tenant set " + id + " --promote-scope-metadata"
-		if id == "" {
-			command = "muster settings set tenant_defaults.otlp.promote_scope_metadata=true"
-		}
-		o.warn(alarmOTLP, []Step{{When: "promotes the scopes to labels, which starts new series", Command: command}},
-			"%s: different OTLP scopes are merged into the same series of %q; set otlp.promote_scope_metadata", otlpSubject(id), examples[id])
-	}
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
@@ -36,7 +37,7 @@ func TestTheStatusTellsOfRepairs(t *testing.T) {
 			if c.away {
 				healths[0].LastContactMs = 60_000
 			}
-			o := Judge(StatusInputs{State: st, Healths: healths, Leader: "n1", Plan: state.PlanSlots, Now: time.Now()})
+			o := clusterstatus.Judge(clusterstatus.StatusInputs{State: st, Healths: healths, Leader: "n1", Plan: state.PlanSlots, Now: time.Now()})
 			text, err := json.Marshal(o)
 			ok(t, err)
 			d.fits("status", d.at("components", "schemas", "Status"), text)
@@ -47,7 +48,7 @@ func TestTheStatusTellsOfRepairs(t *testing.T) {
 			if warns := strings.Contains(strings.Join(o.Warnings, "\n"), "cannot fetch them: n2 does not answer"); warns != c.warns || o.Healthy == c.away {
 				t.Errorf("healthy %v, warnings %q", o.Healthy, o.Warnings)
 			}
-			checks := Verify(VerifyInputs{State: st, Healths: healths, Leader: "n1", Now: time.Now()}).Checks
+			checks := clusterstatus.Verify(clusterstatus.VerifyInputs{State: st, Healths: healths, Leader: "n1", Now: time.Now()}).Checks
 			var names []string
 			for _, check := range checks {
 				names = append(names, check.Name)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/blocks"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/api/prom"
 	"github.com/muster-metrics/muster/api/stats"
 	"github.com/muster-metrics/muster/api/usage"
@@ -28,8 +29,8 @@ func TestReportsFitOpenAPI(t *testing.T) {
 			StepSeconds: 10, EndMS: 1790000000000, Missing: missing, Cluster: stats.Cluster{Samples: points},
 			Nodes: map[string]stats.Node{"n1": {CPU: points}},
 		},
-		"GET /api/v1/differences": admin.Differences{
-			Differences: []admin.Difference{{Node: "n3", Tenant: "a", From: "2026-12-20T10:00:00Z", To: "2026-12-20T10:01:00Z", Samples: 1, Others: []string{"n1"}}}, Incomplete: []string{"n2 did not answer"},
+		"GET /api/v1/differences": clusterstatus.Differences{
+			Differences: []clusterstatus.Difference{{Node: "n3", Tenant: "a", From: "2026-12-20T10:00:00Z", To: "2026-12-20T10:01:00Z", Samples: 1, Others: []string{"n1"}}}, Incomplete: []string{"n2 did not answer"},
 		},
 		"GET /api/v1/queries":         prom.QueryList{Queries: []prom.RunningQuery{{ID: "n1-x", Query: "up", Started: now, Seconds: 1.5}}, Missing: missing, Recent: recent},
 		"DELETE /api/v1/queries/{id}": prom.CancelledQuery{ID: "n1-x", Cancelled: true},

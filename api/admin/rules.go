@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/api/rules"
 	"github.com/muster-metrics/muster/api/seriesretention"
 	"github.com/muster-metrics/muster/cluster/ruler/rulefile"
@@ -282,7 +283,7 @@ func (a *rulesAPI) doubledWarnings(ctx context.Context, put *clusterpb.PutRules,
 	if len(metrics) == 0 {
 		return nil
 	}
-	return []string{doubledText(put.GetTenant(), metrics)}
+	return []string{clusterstatus.DoubledText(put.GetTenant(), metrics)}
 }
 
 // namespaceChanges returns the effect of a command on a state, sorted by namespace.
@@ -344,7 +345,7 @@ func (a *api) checkAlertmanager(w *warnings, st *state.State, tenant string) {
 		remedy = "start every node with --alertmanager.url"
 	}
 	outcome := "are not sent"
-	if len(withAlertmanager(a.node.Health(), name)) > 0 {
+	if len(clusterstatus.WithAlertmanager(a.node.Health(), name)) > 0 {
 		outcome = "depend on other nodes"
 	}
 	w.addf("Alertmanager %q is not configured on %s, so alerts that are evaluated there %s; %s", name, state.ShortList(nodes), outcome, remedy)

@@ -1,6 +1,10 @@
 package admin
 
-import "time"
+import (
+	"time"
+
+	"github.com/muster-metrics/muster/api/clusterstatus"
+)
 
 // Refusals lists a tenant's refused writes in the last hour, newest first.
 type Refusals struct {
@@ -27,7 +31,7 @@ type Senders struct {
 	Senders []Sender `json:"senders"`
 	Total   int      `json:"total"`
 	Missing []string `json:"missing"` // members that did not respond
-	SenderGroups
+	clusterstatus.SenderGroups
 }
 
 // Sender is a client that writes for a tenant, identified by its address and its self-reported

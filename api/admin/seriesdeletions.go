@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -75,11 +76,11 @@ func deletionProgress(st *state.State, healths []*clusterpb.Health, t *clusterpb
 	if o.State == DeletionErasing {
 		o.WaitsFor = health.ErasureWaitsFor(st, healths, t, d)
 	}
-	if o.State == DeletionErasedOnNodes && st.Cluster().GetUploads() == nil && lacksBucket(healths) {
+	if o.State == DeletionErasedOnNodes && st.Cluster().GetUploads() == nil && clusterstatus.LacksBucket(healths) {
 		o.State = DeletionErased
 	}
 	if o.State == DeletionErasedOnNodes {
-		o.WaitsFor = bucketErasureWaitsFor(healths, t.GetId(), state.IsExpiry(d))
+		o.WaitsFor = clusterstatus.BucketErasureWaitsFor(healths, t.GetId(), state.IsExpiry(d))
 	}
 	return o
 }

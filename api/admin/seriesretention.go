@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/api/seriesretention"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -63,7 +64,7 @@ func setSeriesRetention(spec *clusterpb.TenantSpec, rules []RetentionRule) error
 // field that sets it. 0 is unlimited.
 func (a *api) retentionLimit(st *state.State, t *clusterpb.Tenant) (ms int64, field string) {
 	config := st.TenantConfig(t)
-	if lacksBucket(a.node.Health()) {
+	if clusterstatus.LacksBucket(a.node.Health()) {
 		return config.ConfiguredRetention, "retention"
 	}
 	return config.EventualBucketRetention(), "bucket_retention"
@@ -157,17 +158,9 @@ func (a *api) seriesRetentionEffect(r *http.Request, st, next *state.State, id s
 		w.addf("`muster tenant apply` of releases up to 0.7.0 fails while any tenant has series_retention: upgrade the CLI wherever it runs")
 	}
 	if change := is.GetSeriesRetentionChange(); change != nil {
-		w.addf("%s; %s", shortenedText(change), undoText(id, change))
+		w.addf("%s; %s", clusterstatus.ShortenedText(change), undoText(id, change))
 	}
 	return out, w.lines
-}
-
-func shortenedText(change *clusterpb.SeriesRetentionChange) string {
-	cause := "series_retention shortens the life of some series"
-	if change.GetRestored() {
-		cause = "the cluster has been restored, and its series_retention may be outdated"
-	}
-	return fmt.Sprintf("%s: samples before a rule's cutoff are hidden, and are erased for good after %s", cause, state.TimeText(change.GetUntilMs()))
 }
 
 func undoText(id string, change *clusterpb.SeriesRetentionChange) string {
@@ -184,47 +177,12 @@ func undoCommand(id string, change *clusterpb.SeriesRetentionChange) string {
 	return "muster tenant set " + shell.Word(id) + " --series-retention " + list
 }
 
-// shortenedTenants returns the tenants whose series_retention has a change that can still be undone.
-func shortenedTenants(st *state.State) (all []*clusterpb.Tenant) {
-	st.WalkTenants("", func(t *clusterpb.Tenant) bool {
-		if t.GetSeriesRetentionChange() != nil {
-			all = append(all, t)
-		}
-		return true
-	})
-	return all
-}
-
 // restoredRetentionWarnings returns a warning for each tenant whose series a restore expires earlier.
 func restoredRetentionWarnings(st, next *state.State) (texts []string) {
-	for _, t := range shortenedTenants(next) {
+	for _, t := range clusterstatus.ShortenedTenants(next) {
 		if change := t.GetSeriesRetentionChange(); !proto.Equal(change, st.Tenant(t.GetId()).GetSeriesRetentionChange()) {
-			texts = append(texts, fmt.Sprintf("tenant %s: %s; %s", t.GetId(), shortenedText(change), undoText(t.GetId(), change)))
+			texts = append(texts, fmt.Sprintf("tenant %s: %s; %s", t.GetId(), clusterstatus.ShortenedText(change), undoText(t.GetId(), change)))
 		}
 	}
 	return texts
-}
-
-// maxShortenedAlarms is the number of tenants with a shorter series_retention that the status describes one by one.
-const maxShortenedAlarms = 10
-
-// addShortenedRetentions warns of each series_retention that is about to erase samples for the first time.
-func (o *Status) addShortenedRetentions(st *state.State, undoCommand func(string, *clusterpb.SeriesRetentionChange) string) {
-	var others []string
-	for i, t := range shortenedTenants(st) {
-		if i >= maxShortenedAlarms {
-			others = append(others, t.GetId())
-			continue
-		}
-		change := t.GetSeriesRetentionChange()
-		next := []Step{{When: "shows the hidden series and times", Command: "muster series deletions --tenant " + shell.Word(t.GetId())}}
-		if undoCommand != nil {
-			next = append(next, Step{When: "brings the samples back", Command: undoCommand(t.GetId(), change)})
-		}
-		o.warn(alarmSeriesRetention, next, "tenant %s: %s", t.GetId(), shortenedText(change))
-	}
-	if len(others) > 0 {
-		o.warn(alarmSeriesRetention, []Step{{When: "shows the hidden series and times", Command: "muster series deletions"}},
-			"series_retention is about to erase samples of %d more tenants: %s", len(others), state.ShortList(others))
-	}
 }

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -51,7 +52,7 @@ func showSettings(st *state.State) (object, error) {
 	s := st.Settings()
 	auth, defaults, dead := tenantAuths[s.GetTenantAuth()], specOf(s.GetTenantDefaults()), durationOf(s.GetDeadAfterMs())
 	return object{settingsObject{
-		DeletionDelay: deletionDelayOf(st), History: historyOf(st), IgnoredLabels: ignoredLabelsOf(st), KeepSplitLabel: keepSplitLabelOf(st),
+		DeletionDelay: deletionDelayOf(st), History: historyOf(st), IgnoredLabels: clusterstatus.IgnoredLabelsOf(st), KeepSplitLabel: keepSplitLabelOf(st),
 		DefaultTenant: &s.DefaultTenant, TenantLabel: &s.TenantLabel, ReplicaLabel: &s.ReplicaLabel,
 		TenantAuth: &auth, TenantCertificateField: &s.TenantCertificateField, SplitTenantLabel: &s.SplitTenantLabel,
 		AutoCreateTenants: &s.AutoCreateTenants, MaxTenants: &s.MaxTenants, TenantDefaults: &defaults,

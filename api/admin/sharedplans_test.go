@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/state/statetest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -21,7 +22,7 @@ func TestLocalReadsShareAPlanAndSeeEachStep(t *testing.T) {
 		id := inRing().Spec.GetId()
 		c.Apply(&clusterpb.BeginMove{Ring: id, Cause: clusterpb.MoveCause_MOVE_JOIN, Nodes: []string{"n2"}})
 		var p sharedPlans
-		find := func() *Move { m, _ := moveOf(c.State(), inRing(), p.plan, nil); return m }
+		find := func() *clusterstatus.Move { m, _ := clusterstatus.MoveOf(c.State(), inRing(), p.plan, nil); return m }
 		before := find()
 		require.Equal(t, "n2 joined", before.Cause)
 		require.Equal(t, 2, before.Left)

@@ -1,14 +1,10 @@
 package admin
 
 import (
-	"maps"
 	"net/http"
-	"slices"
 
-	"github.com/muster-metrics/muster/cluster/health"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/cluster/state"
-	"github.com/muster-metrics/muster/proto/clusterpb"
-	"github.com/muster-metrics/muster/ring"
 )
 
 // Slots lists the nodes that hold each slot of a ring.
@@ -26,7 +22,7 @@ type Slots struct {
 	OpenEpochs int      `json:"open_epochs"`
 	WaitingFor []string `json:"waiting_for"`
 	// Move is the progress of the ring's slot move; omitted if there is none.
-	Move *Move `json:"move,omitempty"`
+	Move *clusterstatus.Move `json:"move,omitempty"`
 }
 
 type slotObject struct {
@@ -47,13 +43,13 @@ func (a *ringAPI) slots(req *http.Request, st *state.State) (object, error) {
 	healths := a.node.Health()
 	o := Slots{
 		Name: r.Spec.GetName(), Slots: make([]slotObject, r.Table.Slots()),
-		Short: r.Short(), BelowQuorum: r.BelowQuorum(), OpenEpochs: len(r.Table.Open()), WaitingFor: waitingFor(st, r.Table.Open(), healths),
+		Short: r.Short(), BelowQuorum: r.BelowQuorum(), OpenEpochs: len(r.Table.Open()), WaitingFor: clusterstatus.WaitingFor(st, r.Table.Open(), healths),
 	}
 	open := make([]int, len(o.Slots))
 	for _, e := range r.Table.Open() {
 		open[e.Slot]++
 	}
-	o.Move, o.Moving = moveOf(st, r, a.plans.forRequest(req), healths)
+	o.Move, o.Moving = clusterstatus.MoveOf(st, r, a.plans.forRequest(req), healths)
 	for i := range o.Slots {
 		s := r.Table.Slot(i)
 		names := make([]string, 0, s.Replicas.Len())
@@ -63,20 +59,4 @@ func (a *ringAPI) slots(req *http.Request, st *state.State) (object, error) {
 		o.Slots[i] = slotObject{i, names, s.Quorum, s.Changed, open[i]}
 	}
 	return object{o, r.Spec.GetVersion()}, nil
-}
-
-// waitingFor returns the nodes that have yet to confirm the end of the given epochs, and may
-// therefore still be using them for writes.
-func waitingFor(st *state.State, epochs []ring.Epoch, healths []*clusterpb.Health) []string {
-	nodes := map[string]bool{}
-	for _, e := range epochs {
-		for k := range e.Replicas.Len() {
-			store := e.Replicas.At(k)
-			node := st.Store(store).GetNode()
-			if !st.Lost(store) && health.Of(healths, node).GetReport().GetAnnounced() < e.To {
-				nodes[node] = true
-			}
-		}
-	}
-	return append([]string{}, slices.Sorted(maps.Keys(nodes))...)
 }

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/cluster/state/statetest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -42,7 +43,7 @@ func BenchmarkStatus(b *testing.B) {
 				defer func() { b.ReportMetric(float64(processorTime(b)-began)/float64(b.N), "cpu-ns/op") }()
 				for b.Loop() {
 					w := httptest.NewRecorder()
-					send(w, http.StatusOK, Judge(StatusInputs{State: st, Healths: healths, Leader: "n1", Plan: plans.plan, Now: time.Now()}))
+					send(w, http.StatusOK, clusterstatus.Judge(clusterstatus.StatusInputs{State: st, Healths: healths, Leader: "n1", Plan: plans.plan, Now: time.Now()}))
 					if w.Code != http.StatusOK {
 						b.Fatal(w.Body)
 					}

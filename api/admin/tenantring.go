@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -24,7 +25,7 @@ type TenantRing struct {
 	// Placement is set only in the response to a GET. Older releases omit it.
 	Placement *Placement `json:"placement,omitempty"`
 	// Disruption is set only in the response to a GET, while nodes have failed.
-	Disruption *Disruption `json:"disruption,omitempty"`
+	Disruption *clusterstatus.Disruption `json:"disruption,omitempty"`
 }
 
 // Placement describes the slots and nodes that receive a tenant's new samples.
@@ -41,7 +42,7 @@ type Placement struct {
 }
 
 func (a *tenantAPI) placementOf(st *state.State, t *clusterpb.Tenant) *Placement {
-	tolerance := health.TenantTolerance(st, t, markLateAsFailed(healthsOf(a.node)), a.node.Time().UnixMilli())
+	tolerance := health.TenantTolerance(st, t, clusterstatus.MarkLateAsFailed(clusterstatus.HealthsOf(a.node)), a.node.Time().UnixMilli())
 	p := &Placement{Nodes: []string{}, WriteTolerance: tolerance.Writes, QueryTolerance: tolerance.Queries}
 	table := st.TableOf(t, t.GetRoute())
 	if table == nil {
@@ -74,7 +75,7 @@ func (a *tenantAPI) tenantRing(r *http.Request, st *state.State) (object, error)
 	o, err := showTenantRing(r.PathValue("id"))(st)
 	if t, found := o.body.(TenantRing); found {
 		t.Placement = a.placementOf(st, st.Tenant(t.ID))
-		t.Disruption = DisruptionOf(a.node, st, st.Tenant(t.ID), a.node.Health())
+		t.Disruption = clusterstatus.DisruptionOf(a.node, st, st.Tenant(t.ID), a.node.Health())
 		o.body = t
 	}
 	return o, err

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/api/usertext"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -174,7 +175,7 @@ func (a *api) checkSpec(w *warnings, o specObject, config state.TenantConfig) {
 	if o.Rules != nil {
 		w.checkDuration("rules.max_sample_wait", o.Rules.MaxSampleWait, usertext.Short)
 	}
-	if o.BucketRetention != nil && lacksBucket(a.node.Health()) {
+	if o.BucketRetention != nil && clusterstatus.LacksBucket(a.node.Health()) {
 		kept := ""
 		if config.ConfiguredRetention > 0 {
 			kept = fmt.Sprintf(", so samples are deleted after the retention of %s; raise retention, or", durationOf(config.ConfiguredRetention))
@@ -247,31 +248,4 @@ func unusedRuleFields(r *clusterpb.RelabelRule) (unused []string) {
 	check("target_label", r.GetTargetLabel() != "", "keep", "drop", "labelmap")
 	check("replacement", r.Replacement != nil && r.GetReplacement() != "$1", "keep", "drop", "hashmod")
 	return unused
-}
-
-// lacksBucket reports whether members have reported their health, and none of them has a bucket.
-func lacksBucket(healths []*clusterpb.Health) bool {
-	return slices.ContainsFunc(healths, alive) && !slices.ContainsFunc(healths, func(h *clusterpb.Health) bool { return h.GetReport().GetHasBucket() })
-}
-
-// addUnusedBucketRetention warns if a bucket retention is set although no node has a bucket. The
-// value may come from a snapshot, or from a time when the nodes had one.
-func (o *Status) addUnusedBucketRetention(st *state.State, healths []*clusterpb.Health) {
-	if !lacksBucket(healths) || slices.ContainsFunc(healths, func(h *clusterpb.Health) bool { return !alive(h) }) {
-		return
-	}
-	var names []string
-	if st.Settings().GetTenantDefaults().GetBucketRetentionMs() > 0 {
-		names = append(names, "tenant_defaults")
-	}
-	st.WalkTenants("", func(t *clusterpb.Tenant) bool {
-		if t.GetSpec().GetBucketRetentionMs() > 0 {
-			names = append(names, t.GetId())
-		}
-		return true
-	})
-	if len(names) > 0 {
-		o.warn(alarmNoBucket, []Step{{When: "on each node", Command: "grep OBJSTORE /etc/muster/muster.env"}},
-			"bucket_retention has no effect for %s: no node has a bucket, so samples are deleted after their retention", state.ShortList(names))
-	}
 }

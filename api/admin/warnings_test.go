@@ -6,7 +6,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
@@ -69,11 +68,4 @@ func TestFieldsWithoutTheIntendedEffectGetAWarning(t *testing.T) {
 		require.Contains(t, b.call("PUT", "/tenants/a", "```json\n{}\n```", 400).text, "Markdown code fence")
 		require.Contains(t, b.call("PUT", "/tenants/a", "{\"state\":\u00a0\"active\"}", 400).text, "non-breaking space")
 	})
-}
-
-func TestABucketIsMissingOnlyIfNoMemberReportsOne(t *testing.T) {
-	without := &clusterpb.Health{Report: &clusterpb.Report{}}
-	require.True(t, lacksBucket([]*clusterpb.Health{without}))
-	require.False(t, lacksBucket([]*clusterpb.Health{without, {LastContactMs: 1e6, Report: &clusterpb.Report{HasBucket: true}}}))
-	require.False(t, lacksBucket([]*clusterpb.Health{{LastContactMs: -1}}))
 }

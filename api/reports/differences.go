@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/cluster/fanout"
 	"github.com/muster-metrics/muster/cluster/repair"
 	"github.com/muster-metrics/muster/cluster/state"
@@ -120,8 +121,8 @@ func periodOf(q url.Values) (p repair.Period, err error) {
 
 // mergeDifferences combines the members' results. If a store differs from several replicas for the
 // same tenant and time range, the result has a single entry.
-func mergeDifferences(answers []fanout.Response[memberDifferences], missing []string) admin.Differences {
-	out := admin.Differences{Differences: []admin.Difference{}, Incomplete: []string{}}
+func mergeDifferences(answers []fanout.Response[memberDifferences], missing []string) clusterstatus.Differences {
+	out := clusterstatus.Differences{Differences: []clusterstatus.Difference{}, Incomplete: []string{}}
 	for _, name := range missing {
 		out.Incomplete = append(out.Incomplete, name+" did not respond")
 	}
@@ -142,13 +143,13 @@ func mergeDifferences(answers []fanout.Response[memberDifferences], missing []st
 				continue
 			}
 			known[k] = len(out.Differences)
-			out.Differences = append(out.Differences, admin.Difference{
+			out.Differences = append(out.Differences, clusterstatus.Difference{
 				Node: a.Node, Tenant: f.Tenant, From: rfc3339(f.From), To: rfc3339(f.To), Samples: f.Samples, Others: []string{f.Other},
 				Series: f.Series, NoMajority: f.NoMajority,
 			})
 		}
 	}
-	slices.SortStableFunc(out.Differences, func(a, b admin.Difference) int { return strings.Compare(a.From, b.From) })
+	slices.SortStableFunc(out.Differences, func(a, b clusterstatus.Difference) int { return strings.Compare(a.From, b.From) })
 	out.Differences = out.Differences[:min(len(out.Differences), maxDifferences)]
 	return out
 }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/cluster/fanout"
 	"github.com/muster-metrics/muster/cluster/repair"
 )
@@ -44,8 +44,8 @@ func TestDifferencesAreNamedOnce(t *testing.T) {
 		{Node: "n1", Body: memberDifferences{Error: "n4: connection refused"}},
 		{Node: "n3", Body: memberDifferences{Found: []repair.Difference{lacks("n1", 60_000, 1), lacks("n1", 240_000, 5), lacks("n2", 60_000, 2)}}},
 	}, []string{"n4"})
-	require.Equal(t, admin.Differences{
-		Differences: []admin.Difference{
+	require.Equal(t, clusterstatus.Differences{
+		Differences: []clusterstatus.Difference{
 			{Node: "n3", Tenant: "a", From: "1970-01-01T00:01:00Z", To: "1970-01-01T00:02:00Z", Samples: 2, Others: []string{"n1", "n2"}},
 			{Node: "n3", Tenant: "a", From: "1970-01-01T00:04:00Z", To: "1970-01-01T00:05:00Z", Samples: 5, Others: []string{"n1"}},
 		},

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/cluster/fanout"
 	"github.com/muster-metrics/muster/cluster/state"
 )
@@ -96,7 +97,7 @@ func (s *Senders) List(r *http.Request) (any, error) {
 	}
 	answers, missing := s.senders.DoAll(r.Context(), tenantQuery{tenant, s.members.Share(maxSenders, 50)})
 	out := mergeSenders(answers, limit, missing)
-	out.SenderGroups = admin.SenderGroupsOf(s.state(), tenant, limit)
+	out.SenderGroups = clusterstatus.SenderGroupsOf(s.state(), tenant, limit)
 	return out, nil
 }
 

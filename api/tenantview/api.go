@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/api/rules"
 	"github.com/muster-metrics/muster/api/tenancy"
 	"github.com/muster-metrics/muster/api/usage"
@@ -30,7 +31,7 @@ type API struct {
 	Metrics    func(context.Context, *state.State, *clusterpb.Tenant) usage.Metrics
 	Refusals   func(ctx context.Context, tenant string) admin.Refusals
 	RuleGroups func(ctx context.Context, tenant string) []rules.GroupSummary
-	Disruption func(*state.State, *clusterpb.Tenant) *admin.Disruption
+	Disruption func(*state.State, *clusterpb.Tenant) *clusterstatus.Disruption
 }
 
 // Routes returns the handlers by http.ServeMux pattern. They must run behind tenancy.Authenticator.Query.
@@ -56,7 +57,7 @@ type identity struct {
 	// Tenants has the sorted IDs that the credential covers. It is omitted for a credential of one tenant.
 	Tenants []string `json:"tenants,omitempty"`
 	// Disruption is omitted while all nodes work.
-	Disruption *admin.Disruption `json:"disruption,omitempty"`
+	Disruption *clusterstatus.Disruption `json:"disruption,omitempty"`
 	// Warnings names the selected tenants whose state, limits and disruption the response leaves out.
 	Warnings []string `json:"warnings,omitempty"`
 }

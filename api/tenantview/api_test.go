@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/cause"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/api/rules"
 	"github.com/muster-metrics/muster/api/usage"
 	"github.com/muster-metrics/muster/cluster/state"
@@ -63,7 +64,7 @@ func TestReportsAreAdmittedLikeQueries(t *testing.T) {
 		require.Equal(t, "a", tenant)
 		w.WriteHeader(http.StatusServiceUnavailable)
 	}}
-	a.Disruption = func(*state.State, *clusterpb.Tenant) *admin.Disruption { return nil }
+	a.Disruption = func(*state.State, *clusterpb.Tenant) *clusterstatus.Disruption { return nil }
 	for pattern, serve := range a.Routes() {
 		w := httptest.NewRecorder()
 		serve(w, httptest.NewRequest(http.MethodGet, "/", nil), "a")

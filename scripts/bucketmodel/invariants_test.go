@@ -12,7 +12,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
-	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/ship/catalogue"
 )
 
@@ -140,7 +140,7 @@ func (w *world) checkNoLoss() {
 		return w.listedLosses()
 	})
 	w.await(failure, func() error {
-		var status admin.Status
+		var status clusterstatus.Status
 		out, _ := w.command("cluster", "status") // any problem causes an exit code
 		if err := json.Unmarshal(out, &status); err != nil {
 			return err

@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
@@ -79,13 +80,13 @@ func (c *cluster) checkHealthy() error {
 	if err != nil {
 		return err
 	}
-	var status admin.Status
+	var status clusterstatus.Status
 	if err := json.Unmarshal([]byte(out), &status); err != nil {
 		return err
 	}
 	if !status.Healthy || len(status.Nodes) != len(c.nodes) || status.Raft.Voters < 3 ||
-		slices.ContainsFunc(status.Nodes, func(n admin.NodeStatus) bool { return n.Repair != nil || !n.Ready || n.Slots == 0 }) ||
-		slices.ContainsFunc(status.Rings, func(r admin.RingStatus) bool { return r.Short+r.Moving > 0 }) {
+		slices.ContainsFunc(status.Nodes, func(n clusterstatus.NodeStatus) bool { return n.Repair != nil || !n.Ready || n.Slots == 0 }) ||
+		slices.ContainsFunc(status.Rings, func(r clusterstatus.RingStatus) bool { return r.Short+r.Moving > 0 }) {
 		return fmt.Errorf("the status is %s", strings.Join(strings.Fields(out), " "))
 	}
 	return nil

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -102,7 +102,7 @@ func (c *cluster) measureSeries(n *node, t *tenant) {
 // steady tenant is throttled.
 func (c *cluster) isStopped(t *tenant) (stopped bool) {
 	out, _ := c.try(c.nodes[0], "cluster", "status", "-o", "json") // an unhealthy cluster prints its status too
-	var status admin.Status
+	var status clusterstatus.Status
 	if json.Unmarshal([]byte(out), &status) != nil {
 		return false
 	}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
@@ -76,7 +76,7 @@ func (c *cluster) leader() (leader *node) {
 }
 
 // status returns the leader's status, even if the command fails because the cluster is unhealthy.
-func (c *cluster) status() (status admin.Status, err error) {
+func (c *cluster) status() (status clusterstatus.Status, err error) {
 	out, failed := c.try(c.leader(), "cluster", "status", "-o", "json")
 	if err := json.Unmarshal([]byte(out), &status); err != nil {
 		return status, cmp.Or(failed, err)
@@ -166,7 +166,7 @@ func (c *cluster) checkImpaired(f linkFault) error {
 	if len(f.from) == 1 {
 		ends = append(ends, f.from[0].cfg.Name)
 	}
-	impaired := slices.DeleteFunc(status.Nodes, func(n admin.NodeStatus) bool { return n.Impaired == "" })
+	impaired := slices.DeleteFunc(status.Nodes, func(n clusterstatus.NodeStatus) bool { return n.Impaired == "" })
 	if status.Healthy || len(impaired) != 1 || !slices.Contains(ends, impaired[0].Name) {
 		return fmt.Errorf("want one of %v impaired, got %+v and the problems %q", ends, impaired, status.Problems)
 	}

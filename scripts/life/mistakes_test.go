@@ -13,7 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 )
@@ -26,7 +26,7 @@ const listingTimeout = 20 * time.Minute
 
 // alarms returns the problems and warnings of a node's status.
 func (c *cluster) alarms(n *node) string {
-	var status admin.Status
+	var status clusterstatus.Status
 	c.await("the status is shown", time.Hour, func() error {
 		out, _ := c.try(n, "cluster", "status", "-o", "json") // An unhealthy cluster has an exit code.
 		return json.Unmarshal([]byte(out), &status)

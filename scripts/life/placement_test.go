@@ -13,7 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 )
 
 // failoverTimeout is how long a tolerated failure may interrupt a tenant. It allows for elections.
@@ -40,7 +40,7 @@ func (x *chaos) failZone() {
 	}
 	x.rebalance()
 	x.await("the status has no warning about zones", recoveryTimeout, func() error {
-		var status admin.Status
+		var status clusterstatus.Status
 		if err := errors.Join(x.checkHealthy(), x.show(&status, "cluster", "status")); err != nil {
 			return err
 		}
@@ -183,7 +183,7 @@ func (x *chaos) interruptBackfill(source *node, begin func()) {
 // slots. The tenant must keep working, and get the slots when the nodes return.
 func (x *chaos) reshardInOutage() {
 	x.settle()
-	var status admin.Status
+	var status clusterstatus.Status
 	x.await("the status is shown", time.Hour, func() error { return x.show(&status, "cluster", "status") })
 	ring, count := "pair", 1 // With two replicas, one stopped node makes queries fail.
 	if len(x.nodes) == 5 {
@@ -193,7 +193,7 @@ func (x *chaos) reshardInOutage() {
 	own, spareVoters := t.placement().Nodes, status.Raft.Voters/2
 	var down []*node
 	for _, n := range x.some(len(x.nodes)) {
-		votes := slices.ContainsFunc(status.Nodes, func(s admin.NodeStatus) bool { return s.Name == n.cfg.Name && s.Role != "non-voter" })
+		votes := slices.ContainsFunc(status.Nodes, func(s clusterstatus.NodeStatus) bool { return s.Name == n.cfg.Name && s.Role != "non-voter" })
 		if len(down) == count || slices.Contains(own, n.cfg.Name) || votes && spareVoters == 0 {
 			continue
 		}

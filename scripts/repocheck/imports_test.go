@@ -112,6 +112,27 @@ func TestOnePackageMeasuresMemory(t *testing.T) {
 	})
 }
 
+// TestImportsKeepJudgingApartFromServing ensures that an alarm can be written and tested without a server.
+func TestImportsKeepJudgingApartFromServing(t *testing.T) {
+	t.Chdir(root)
+	paths, err := filepath.Glob("api/clusterstatus/*.go")
+	if err != nil || len(paths) == 0 {
+		t.Fatalf("found no files in api/clusterstatus: %v", err)
+	}
+	for _, path := range paths {
+		f, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.ImportsOnly)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, spec := range f.Imports {
+			name, _ := strconv.Unquote(spec.Path.Value)
+			if name == "net/http" || strings.HasPrefix(name, "net/http/") || name == module+"/api/admin" {
+				t.Errorf("%s imports %s, but handlers belong in api/admin", path, name)
+			}
+		}
+	}
+}
+
 // TestImportsOfRingDoNotLetRepairCountReplicas leaves all quorum arithmetic to cluster/coverage, so
 // that repair cannot disagree with queries and the status.
 func TestImportsOfRingDoNotLetRepairCountReplicas(t *testing.T) {

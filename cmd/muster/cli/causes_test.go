@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/cause"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 )
 
 func headerWith(causes ...cause.Code) http.Header {
@@ -110,9 +110,9 @@ func TestRemovedAndSilentNodesAreRecognizedInAnyWording(t *testing.T) {
 	assert.True(t, isRemoved(http.Header{}, "n1 was removed from cluster c"))
 	assert.False(t, isRemoved(headerWith(), "n1 was removed from cluster c"))
 
-	current := admin.Status{Alarms: []admin.Alarm{{Kind: "node_down", Node: "n2", Text: "another wording"}, {Kind: "node_impaired", Node: "n3"}}}
-	older := admin.Status{Problems: []string{"n2 has not responded for 12s"}}
-	for _, st := range []admin.Status{current, older} {
+	current := clusterstatus.Status{Alarms: []clusterstatus.Alarm{{Kind: "node_down", Node: "n2", Text: "another wording"}, {Kind: "node_impaired", Node: "n3"}}}
+	older := clusterstatus.Status{Problems: []string{"n2 has not responded for 12s"}}
+	for _, st := range []clusterstatus.Status{current, older} {
 		assert.True(t, isSilent(st, "n2"))
 		assert.False(t, isSilent(st, "n3"))
 	}

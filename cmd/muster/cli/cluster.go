@@ -11,6 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/api/usertext"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -55,14 +56,14 @@ func clusterMembers(std stdio) *cli.Command {
 		Usage: "list the members",
 		Action: func(c *cli.Context) error {
 			return sendAndPrint(c, std, getRequest(membersPath), func(a struct{ Members []admin.Member }) {
-				st, _ := fetch[admin.Status](c, statusPath) // without the status, the table shows only the membership
+				st, _ := fetch[clusterstatus.Status](c, statusPath) // without the status, the table shows only the membership
 				std.members(a.Members, st)
 			})
 		},
 	}
 }
 
-func (s stdio) members(members []admin.Member, st admin.Status) {
+func (s stdio) members(members []admin.Member, st clusterstatus.Status) {
 	rows := make([][]string, 0, len(members))
 	for _, m := range members {
 		rows = append(rows, []string{m.Name, m.Address, dash(m.Zone), shownState(st, m.Name, m.State), fmt.Sprint(m.Weight), fmt.Sprint(m.Incarnation), m.Store, fmt.Sprint(m.Version)})

@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/cluster/backup"
 	"github.com/muster-metrics/muster/cluster/state"
 )
@@ -110,7 +111,7 @@ func openSnapshot(file string) (*state.Archive, *os.File, error) {
 // shown only once.
 func (s stdio) joinLines(c *cli.Context, a admin.CreatedCluster) {
 	address := "HOST:19391"
-	st, _ := fetch[admin.Status](c, statusPath)
+	st, _ := fetch[clusterstatus.Status](c, statusPath)
 	for _, n := range st.Nodes {
 		if n.Name == a.Node {
 			address = n.Address

@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/api/usertext"
 	"github.com/muster-metrics/muster/cluster/bootstrap"
 )
@@ -91,16 +92,16 @@ const (
 	// seconds.
 	toleranceTimeout = 10 * time.Second
 	// minTolerantNodes is the smallest cluster size that tolerates a node failure.
-	minTolerantNodes = admin.MinTolerantNodes
+	minTolerantNodes = clusterstatus.MinTolerantNodes
 )
 
 // waitForTolerance polls the cluster status until the cluster tolerates a node failure, cannot
 // reach that state, or toleranceTimeout expires. It returns the last status.
-func waitForTolerance(ctx context.Context, cl *client) (st admin.Status) {
+func waitForTolerance(ctx context.Context, cl *client) (st clusterstatus.Status) {
 	ctx, cancel := context.WithTimeout(ctx, toleranceTimeout)
 	defer cancel()
 	for {
-		var now admin.Status
+		var now clusterstatus.Status
 		if err := cl.do(ctx, getRequest(statusPath), &now); err != nil {
 			return st
 		}
@@ -116,7 +117,7 @@ func waitForTolerance(ctx context.Context, cl *client) (st admin.Status) {
 }
 
 // toleranceText describes how many node failures the cluster currently tolerates.
-func toleranceText(st admin.Status) string {
+func toleranceText(st clusterstatus.Status) string {
 	switch n := len(st.Nodes); {
 	case st.FailureTolerance == 1:
 		return "Any one node may fail now without interrupting writes, queries or changes."

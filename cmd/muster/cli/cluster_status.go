@@ -10,7 +10,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/cmd/muster/cli/display"
 )
 
@@ -19,7 +19,7 @@ func clusterStatus(std stdio) *cli.Command {
 		Name:  "status",
 		Usage: "show the nodes and any problems; exits with 3 if the cluster is unhealthy",
 		Action: func(c *cli.Context) error {
-			return printHealth(c, std, statusPath, func(st admin.Status) { std.status(c, st) })
+			return printHealth(c, std, statusPath, func(st clusterstatus.Status) { std.status(c, st) })
 		},
 	}
 }
@@ -45,7 +45,7 @@ func printHealth[T any](c *cli.Context, std stdio, path string, print func(T)) e
 }
 
 // status prints a table of the nodes, followed by any incident, problems, warnings and operations in progress.
-func (s stdio) status(c *cli.Context, st admin.Status) {
+func (s stdio) status(c *cli.Context, st clusterstatus.Status) {
 	health := "HEALTHY"
 	if !st.Healthy {
 		health = "UNHEALTHY"
@@ -92,7 +92,7 @@ func (s stdio) status(c *cli.Context, st admin.Status) {
 }
 
 // findings prints problems or warnings. A link to the manual follows the last of the lines that it explains.
-func (s stdio) findings(st admin.Status, marker string, texts []string) {
+func (s stdio) findings(st clusterstatus.Status, marker string, texts []string) {
 	sections := map[string]string{}
 	for _, a := range st.Alarms {
 		sections[a.Text] = a.Manual
@@ -107,7 +107,7 @@ func (s stdio) findings(st admin.Status, marker string, texts []string) {
 }
 
 // incident prints the cause of a failure, its harmless remedies and its consequences. It prints nothing for nil.
-func (s stdio) incident(c *cli.Context, in *admin.Incident) {
+func (s stdio) incident(c *cli.Context, in *clusterstatus.Incident) {
 	if in == nil {
 		return
 	}
@@ -125,7 +125,7 @@ func (s stdio) incident(c *cli.Context, in *admin.Incident) {
 }
 
 // toleranceAdvice prints why the failure tolerance is 0 and how to raise it. It prints nothing for nil.
-func (s stdio) toleranceAdvice(c *cli.Context, advice *admin.ToleranceAdvice) {
+func (s stdio) toleranceAdvice(c *cli.Context, advice *clusterstatus.ToleranceAdvice) {
 	if advice == nil {
 		return
 	}
@@ -134,7 +134,7 @@ func (s stdio) toleranceAdvice(c *cli.Context, advice *admin.ToleranceAdvice) {
 }
 
 // suggestSteps prints a list of commands.
-func (s stdio) suggestSteps(c *cli.Context, steps ...admin.Step) {
+func (s stdio) suggestSteps(c *cli.Context, steps ...clusterstatus.Step) {
 	for _, step := range steps {
 		where := ""
 		if step.On != "" {
@@ -148,7 +148,7 @@ func (s stdio) suggestSteps(c *cli.Context, steps ...admin.Step) {
 
 // shownState returns a member's state for a table. In JSON, the state is the membership alone, which
 // stays active while the node is down.
-func shownState(st admin.Status, node, membership string) string {
+func shownState(st clusterstatus.Status, node, membership string) string {
 	if membership == "active" && st.IsImpaired(node) {
 		return "impaired"
 	}
@@ -160,7 +160,7 @@ func shownState(st admin.Status, node, membership string) string {
 
 // senderGroups prints, for each group of HA Prometheus replicas, the sender whose samples are
 // preferred. It prints nothing if there are no groups.
-func (s stdio) senderGroups(all admin.SenderGroups) {
+func (s stdio) senderGroups(all clusterstatus.SenderGroups) {
 	if all.GroupsTotal == 0 {
 		return
 	}
@@ -177,7 +177,7 @@ func (s stdio) senderGroups(all admin.SenderGroups) {
 
 // tolerance formats the number of node failures that the cluster tolerates, with the reason if that
 // number is limited.
-func tolerance(st admin.Status) string {
+func tolerance(st clusterstatus.Status) string {
 	if len(st.Nodes) == 2 && st.Raft.Voters == 1 && st.Leader != "" {
 		return fmt.Sprintf("%d (%s is the only voter until a third node joins, or for an hour)", st.FailureTolerance, st.Leader)
 	}
@@ -196,7 +196,7 @@ func tolerance(st admin.Status) string {
 }
 
 // summaryOf returns a one-line summary of voters, versions, clocks, certificates and disk space.
-func summaryOf(st admin.Status) string {
+func summaryOf(st clusterstatus.Status) string {
 	parts := []string{fmt.Sprintf("voters %d of %d heard, %d needed", st.Raft.Heard, st.Raft.Voters, st.Raft.Needed)}
 	version := fmt.Sprintf("cluster version %d", st.ClusterVersion)
 	if st.SpokenVersion > st.ClusterVersion {
@@ -233,7 +233,7 @@ func summaryOf(st admin.Status) string {
 	return strings.Join(parts, " · ")
 }
 
-func contact(n admin.NodeStatus) string {
+func contact(n clusterstatus.NodeStatus) string {
 	if n.Role == "leader" {
 		return "-"
 	}
@@ -248,7 +248,7 @@ func contact(n admin.NodeStatus) string {
 }
 
 // bucketLine summarizes the catalogue of the bucket.
-func bucketLine(b *admin.BucketStatus) string {
+func bucketLine(b *clusterstatus.BucketStatus) string {
 	line := fmt.Sprintf("bucket: listed %s ago, %s", time.Duration(b.CatalogueAgeSeconds)*time.Second, display.Plural(int(b.Blocks), "block"))
 	var tenants []string
 	rest := b.Bytes

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 )
 
 // render decodes a JSON response and returns the text that the command would print for it.
@@ -24,7 +24,7 @@ func render[A any](t *testing.T, text string, show func(stdio, A)) string {
 const member = `"state":"active","applied":41,"lag":0,"slots":4096,"series":120000,"version":"0.1.0"`
 
 func TestStatusOutput(t *testing.T) {
-	show := func(s stdio, st admin.Status) { s.status(nil, st) }
+	show := func(s stdio, st clusterstatus.Status) { s.status(nil, st) }
 	healthy := `{"cluster":"prod","healthy":true,"failure_tolerance":1,"leader":"n1","revision":41,
 		"raft":{"voters":3,"heard":3,"needed":2},"cluster_version":1,"spoken_version":1,
 		"rings":[{"name":"default","replication_factor":3,"slots":4096}],"nodes":[

@@ -9,7 +9,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/api/usertext"
 	"github.com/muster-metrics/muster/cmd/muster/cli/display"
 )
@@ -43,7 +43,7 @@ func clusterVerify(std stdio) *cli.Command {
 			if err != nil || back <= 0 {
 				return usageError(fmt.Errorf("--compare %q: want a duration such as 24h or 7d", c.String("compare")))
 			}
-			v, err := fetch[admin.Verification](c, verifyPath)
+			v, err := fetch[clusterstatus.Verification](c, verifyPath)
 			if err != nil {
 				return err
 			}
@@ -73,7 +73,7 @@ func clusterVerify(std stdio) *cli.Command {
 
 // compare asks all nodes to compare their samples in [from, to) with the other replicas, one hour
 // at a time, and prints the progress.
-func (s stdio) compare(ctx context.Context, cl *client, from, to time.Time) (all admin.Differences, err error) {
+func (s stdio) compare(ctx context.Context, cl *client, from, to time.Time) (all clusterstatus.Differences, err error) {
 	incomplete := map[string]bool{}
 	for from.Before(to) {
 		next := from.Add(compareWindow).Truncate(compareWindow)
@@ -82,7 +82,7 @@ func (s stdio) compare(ctx context.Context, cl *client, from, to time.Time) (all
 		}
 		r := getRequest("/api/v1/differences")
 		r.query = url.Values{"from_ms": {strconv.FormatInt(from.UnixMilli(), 10)}, "to_ms": {strconv.FormatInt(next.UnixMilli()-1, 10)}}
-		var found admin.Differences
+		var found clusterstatus.Differences
 		reqCtx, cancel := context.WithTimeout(ctx, compareTimeout)
 		err := cl.do(reqCtx, r, &found)
 		cancel()
@@ -108,7 +108,7 @@ func (s stdio) compare(ctx context.Context, cl *client, from, to time.Time) (all
 }
 
 // checks prints the result of every check, followed by the next step for each failed check.
-func (s stdio) checks(v admin.Verification) {
+func (s stdio) checks(v clusterstatus.Verification) {
 	failed := 0
 	rows := make([][]string, 0, len(v.Checks))
 	for _, c := range v.Checks {

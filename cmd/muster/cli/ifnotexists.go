@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/cmd/muster/cli/fields"
 	"github.com/muster-metrics/muster/cmd/muster/cli/migrate"
 )
@@ -74,7 +75,7 @@ func keepCluster(c *cli.Context, std stdio, err error) error {
 	if !c.Bool("if-not-exists") || !hasStatus(err, http.StatusConflict) || !errors.As(err, &f) {
 		return err
 	}
-	st, statusErr := fetch[admin.Status](c, statusPath)
+	st, statusErr := fetch[clusterstatus.Status](c, statusPath)
 	if statusErr != nil {
 		return err // the status is unavailable, so assume that no cluster exists and return the original conflict
 	}
@@ -124,7 +125,7 @@ func outcomeOf(c *cli.Context, object []byte) (admin.Outcome, error) {
 	if err := decode(object, &o); err != nil {
 		return admin.Outcome{}, err
 	}
-	st, err := fetch[admin.Status](c, statusPath)
+	st, err := fetch[clusterstatus.Status](c, statusPath)
 	out := admin.Outcome{Revision: o.Version, Applied: []string{}, Pending: []string{}, DryRun: c.Bool("dry-run")}
 	for _, n := range st.Nodes {
 		if n.Applied >= o.Version {

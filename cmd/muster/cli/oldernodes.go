@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/cause"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 )
 
 // Releases up to 0.7.0 send no codes with their messages. This file has the only decisions that depend on a node's wording.
@@ -44,7 +44,7 @@ func causesOf(h http.Header, messages ...string) cause.Set {
 }
 
 // isSilent reports whether the status lists a node as not responding. An older node's alarms do not name their nodes.
-func isSilent(st admin.Status, node string) bool {
+func isSilent(st clusterstatus.Status, node string) bool {
 	if silent := st.SilentNodes(); len(silent) > 0 {
 		return slices.Contains(silent, node)
 	}

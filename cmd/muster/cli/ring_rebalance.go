@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/cmd/muster/cli/display"
 )
 
@@ -72,11 +73,11 @@ func waitForMove(c *cli.Context, std stdio, name string) error {
 	var last progress
 	printed := "" // last printed state of the slot move, with progress in steps of 5%
 	poll := func(ctx context.Context) (progress, error) {
-		var st admin.Status
+		var st clusterstatus.Status
 		if err := cl.do(ctx, getRequest(statusPath), &st); err != nil {
 			return progress{}, err
 		}
-		i := slices.IndexFunc(st.Rings, func(r admin.RingStatus) bool { return r.Name == name })
+		i := slices.IndexFunc(st.Rings, func(r clusterstatus.RingStatus) bool { return r.Name == name })
 		if i < 0 {
 			return progress{done: true}, &failure{Code: exitFailed, Text: fmt.Sprintf("ring %q was deleted", name), Next: "see `muster ring list`"}
 		}

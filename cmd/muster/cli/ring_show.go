@@ -9,6 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/cmd/muster/cli/display"
 	"github.com/muster-metrics/muster/cmd/muster/cli/migrate"
 )
@@ -75,7 +76,7 @@ func (s stdio) ring(r migrate.Ring, a admin.Slots) {
 
 // move prints the progress of a slot move, what it is waiting for, and how to resume it if it was
 // cancelled.
-func (s stdio) move(m *admin.Move, ring string) {
+func (s stdio) move(m *clusterstatus.Move, ring string) {
 	if m == nil {
 		return
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/api/usertext"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cmd/muster/cli/fields"
@@ -166,7 +167,7 @@ func (p *tenantPlan) markPruned(c *cli.Context) error {
 	if p.Created+p.Deleted == 0 {
 		return nil
 	}
-	status, err := fetch[admin.Status](c, statusPath)
+	status, err := fetch[clusterstatus.Status](c, statusPath)
 	if err != nil {
 		return err
 	}

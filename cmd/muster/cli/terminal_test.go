@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/cmd/muster/cli/display"
 )
 
@@ -19,12 +19,12 @@ func TestControlCharactersAreShownAsText(t *testing.T) {
 }
 
 func TestToleranceRightAfterAJoin(t *testing.T) {
-	st := admin.Status{Healthy: true, Nodes: []admin.NodeStatus{{Name: "n1", Role: "leader"}, {Name: "n2", Role: "voter"}, {Name: "n3", Role: "non-voter"}}}
+	st := clusterstatus.Status{Healthy: true, Nodes: []clusterstatus.NodeStatus{{Name: "n1", Role: "leader"}, {Name: "n2", Role: "voter"}, {Name: "n3", Role: "non-voter"}}}
 	st.Raft.Voters = 2
 	require.Equal(t, "0 (n3 will become a voter soon)", tolerance(st))
 	st.Raft.Voters, st.FailureTolerance = 3, 1
 	require.Equal(t, "1", tolerance(st))
-	st = admin.Status{Healthy: true, Leader: "n1", Nodes: []admin.NodeStatus{{Name: "n1", Role: "leader"}, {Name: "n2", Role: "non-voter"}}}
+	st = clusterstatus.Status{Healthy: true, Leader: "n1", Nodes: []clusterstatus.NodeStatus{{Name: "n1", Role: "leader"}, {Name: "n2", Role: "non-voter"}}}
 	st.Raft.Voters = 1
 	require.Equal(t, "0 (n1 is the only voter until a third node joins, or for an hour)", tolerance(st))
 }

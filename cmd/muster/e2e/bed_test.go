@@ -24,7 +24,7 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/cmd/muster/cli"
@@ -274,7 +274,7 @@ func (b *bed) settle() {
 			if code != 0 {
 				return fmt.Errorf("n%d: exit %d: %s%s", i+1, code, msg, out)
 			}
-			var st admin.Status
+			var st clusterstatus.Status
 			if err := json.Unmarshal([]byte(out), &st); err != nil {
 				return err
 			}
@@ -297,7 +297,7 @@ func (b *bed) settle() {
 }
 
 // checkVotes returns an error while there are too few voters to tolerate the failure of one.
-func checkVotes(st admin.Status) error {
+func checkVotes(st clusterstatus.Status) error {
 	voters := 0
 	for _, n := range st.Nodes {
 		if n.Role == "leader" || n.Role == "voter" {

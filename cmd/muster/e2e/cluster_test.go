@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
@@ -21,7 +21,7 @@ func TestVerify(t *testing.T) {
 			t.Helper()
 			out, msg, code := b.try(i, "cluster", "verify", "-o", "json")
 			require.Equal(t, want, code, "%s%s", out, msg)
-			var v admin.Verification
+			var v clusterstatus.Verification
 			require.NoError(t, json.Unmarshal([]byte(out), &v))
 			require.Equal(t, want == exitOK, v.Healthy)
 			failed := map[string]string{}

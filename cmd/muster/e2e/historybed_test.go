@@ -14,7 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
@@ -130,7 +130,7 @@ func (b *historyBed) result(i int) string {
 func (b *bed) alarms(i int) string {
 	b.t.Helper()
 	out, msg, _ := b.try(i, "cluster", "status", "-o", "json")
-	var status admin.Status
+	var status clusterstatus.Status
 	require.NoError(b.t, json.Unmarshal([]byte(out), &status), msg)
 	return strings.Join(slices.Concat(status.Problems, status.Warnings), "\n")
 }

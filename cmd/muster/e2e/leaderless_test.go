@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
@@ -28,7 +28,7 @@ func TestLastVoterServesWithoutQuorum(t *testing.T) {
 				// Stop only the other voters. In the five-node cluster, the non-voters keep
 				// running.
 				voters := map[string]bool{}
-				var st admin.Status
+				var st clusterstatus.Status
 				require.NoError(t, json.Unmarshal([]byte(b.cli(0, "cluster", "status", "-o", "json")), &st))
 				for _, n := range st.Nodes {
 					voters[n.Name] = n.Role == "leader" || n.Role == "voter"
@@ -68,7 +68,7 @@ func TestLastVoterServesWithoutQuorum(t *testing.T) {
 					testkit.Eventually(b.t, "a change is refused with the reason", refused)
 					out, _, code := b.try(0, "cluster", "status", "-o", "json")
 					require.Equal(t, exitUnhealthy, code)
-					var st admin.Status
+					var st clusterstatus.Status
 					require.NoError(t, json.Unmarshal([]byte(out), &st))
 					require.Empty(t, st.Leader)
 					require.Len(t, st.Nodes, nodes)

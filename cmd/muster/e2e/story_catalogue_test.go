@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore/providers/filesystem"
 
-	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
@@ -71,7 +71,7 @@ func TestEveryNodeChecksTheGatewayAgainstTheCatalogue(t *testing.T) {
 				b.shows(last, "! no Store Gateway serves block "+second.ID.String(), "cluster", "status")
 				b.shows(last, "2 blocks (a ", "cluster", "status")
 				b.shows(last, second.ID.String(), "cluster", "verify")
-				var status admin.Status
+				var status clusterstatus.Status
 				out, _, _ := b.try(last, "cluster", "status", "-o", "json")
 				require.NoError(t, json.Unmarshal([]byte(out), &status))
 				metrics := map[string]float64{}

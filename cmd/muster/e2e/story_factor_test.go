@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
@@ -151,7 +151,7 @@ func (b *bed) copies(rf int, rings ...string) {
 // non-voters, followed by one voter that is not the leader.
 func (b *bed) spares() (nodes []int) {
 	b.t.Helper()
-	var st admin.Status
+	var st clusterstatus.Status
 	out, _, _ := b.try(0, "cluster", "status", "-o", "json") // ignore the exit code: the cluster need not be healthy
 	require.NoError(b.t, json.Unmarshal([]byte(out), &st))
 	voter := -1

@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 	"github.com/muster-metrics/muster/proto/sendergroup"
 	"github.com/muster-metrics/muster/scripts/testkit"
@@ -77,7 +77,7 @@ func TestTenThousandGroups(t *testing.T) {
 		}
 		b.write(1, "many", all...)
 		testkit.Eventually(b.t, "all groups are chosen", func() error {
-			if got := admin.SenderGroupsOf(b.nodes[0].node.Cluster.State(), "", 1); got.GroupsTotal != 10_000 {
+			if got := clusterstatus.SenderGroupsOf(b.nodes[0].node.Cluster.State(), "", 1); got.GroupsTotal != 10_000 {
 				return fmt.Errorf("%d groups", got.GroupsTotal)
 			}
 			return nil

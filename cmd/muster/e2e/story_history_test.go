@@ -14,7 +14,7 @@ import (
 	"github.com/golang/snappy"
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
@@ -67,7 +67,7 @@ func awaitTolerance(b *bed, i int) {
 	b.t.Helper()
 	b.settle()
 	testkit.Eventually(b.t, "a failure is tolerated", func() error {
-		var s admin.Status
+		var s clusterstatus.Status
 		out := b.awaitHealthy(i, "-o", "json")
 		require.NoError(b.t, json.Unmarshal([]byte(out), &s))
 		if s.FailureTolerance < 1 || strings.Contains(out, "if zone") {

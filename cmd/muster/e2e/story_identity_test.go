@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
@@ -93,7 +94,7 @@ func TestAllNodesMoveAtOnce(t *testing.T) {
 		}
 		require.InDelta(t, 100*(1+len(b.nodes)), b.queryCount(t, 1, now), 0)
 		testkit.Eventually(b.t, "the status shows where they are", func() error {
-			var st admin.Status
+			var st clusterstatus.Status
 			if err := json.Unmarshal([]byte(b.awaitHealthy(0, "-o", "json")), &st); err != nil {
 				return err
 			}

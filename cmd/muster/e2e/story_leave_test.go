@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/cmd/muster/server/datadir"
@@ -223,7 +223,7 @@ func TestARemovalSurvivesARestartAtEachStep(t *testing.T) {
 func (l *leaving) leader() (i int) {
 	l.t.Helper()
 	testkit.Until(l.t, "there is a leader", func() bool {
-		var st admin.Status
+		var st clusterstatus.Status
 		out, _, _ := l.try(0, "cluster", "status", "-o", "json")
 		_ = json.Unmarshal([]byte(out), &st)
 		i = slices.IndexFunc(l.nodes, func(r *running) bool { return r.cfg.Name == st.Leader })

@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
@@ -166,11 +166,11 @@ func (l *lostDisk) replaceDisk(i int) {
 }
 
 // awaitBackfill waits until the status shows a backfill of node i in the given state.
-func (l *lostDisk) awaitBackfill(i int, state string) (repair *admin.Repair) {
+func (l *lostDisk) awaitBackfill(i int, state string) (repair *clusterstatus.Repair) {
 	l.t.Helper()
 	testkit.Eventually(l.t, "the backfill is "+state, func() error {
 		<-time.After(time.Second)
-		var st admin.Status
+		var st clusterstatus.Status
 		out, _, _ := l.try(0, "cluster", "status", "-o", "json")
 		if json.Unmarshal([]byte(out), &st) == nil && !st.Healthy {
 			repair = st.Nodes[i].Repair

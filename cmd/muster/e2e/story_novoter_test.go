@@ -11,7 +11,7 @@ import (
 	"github.com/golang/snappy"
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
@@ -72,7 +72,7 @@ func TestLostQuorumWithoutAVoter(t *testing.T) {
 // byVote returns the indexes of the voters and of the non-voters.
 func (b *bed) byVote() (voters, others []int) {
 	b.t.Helper()
-	var st admin.Status
+	var st clusterstatus.Status
 	require.NoError(b.t, json.Unmarshal([]byte(b.cli(0, "cluster", "status", "-o", "json")), &st))
 	for _, n := range st.Nodes {
 		i := slices.IndexFunc(b.nodes, func(r *running) bool { return r.cfg.Name == n.Name })

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/scripts/testkit"
@@ -51,8 +51,8 @@ func (b *bed) exportTwoHosts(tenant string) string {
 }
 
 // otlpAlarms returns the alarms about OTLP in node i's status, which the console also shows.
-func (b *bed) otlpAlarms(i int) (all []admin.Alarm) {
-	var st admin.Status
+func (b *bed) otlpAlarms(i int) (all []clusterstatus.Alarm) {
+	var st clusterstatus.Status
 	require.NoError(b.t, json.Unmarshal([]byte(b.cli(i, "cluster", "status", "-o", "json")), &st))
 	for _, a := range st.Alarms {
 		if strings.Contains(a.Text, "OTLP") {

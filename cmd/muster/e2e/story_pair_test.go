@@ -17,7 +17,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
@@ -87,7 +87,7 @@ type pair struct {
 // roles returns the Prometheus server of the HA pair whose samples are preferred, and the standby.
 func (p pair) roles() (preferred, standby *pairServer) {
 	p.t.Helper()
-	var status admin.Status
+	var status clusterstatus.Status
 	_, err := p.f.Nodes[2].AdminGet(p.t.Context(), "/api/v1/cluster/status?consistency=local", &status)
 	require.NoError(p.t, err)
 	require.Len(p.t, status.Groups, 1)

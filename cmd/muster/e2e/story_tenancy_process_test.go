@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 )
 
@@ -84,7 +84,7 @@ func (s *sender) forgive() {
 
 func leaderOf(t *testing.T, n *fleet.Node) string {
 	t.Helper()
-	var st admin.Status
+	var st clusterstatus.Status
 	out, err := n.CLI(t.Context(), "cluster", "status", "-o", "json")
 	require.NoError(t, err)
 	require.NoError(t, json.Unmarshal(out, &st))

@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
@@ -48,7 +48,7 @@ func TestNodesEnterAClusterByThemselves(t *testing.T) {
 		require.NoError(t, os.WriteFile(token, []byte(`"`+made.Token[:40]+"\r\n"+made.Token[40:]+"\"\n"), 0o600)) // quoted and wrapped, as after copy and paste
 		testkit.Eventually(b.t, "three nodes are one cluster", func() error {
 			out, msg, _ := b.try(2, "cluster", "status", "-o", "json")
-			var st admin.Status
+			var st clusterstatus.Status
 			if err := json.Unmarshal([]byte(out), &st); err != nil {
 				return fmt.Errorf("%w: %s", err, msg)
 			}

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/cluster"
 	"github.com/muster-metrics/muster/cluster/roster"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -34,7 +34,7 @@ func (r *readiness) Failed() []string {
 	case st.Cluster() == nil:
 		return []string{"belongs to no cluster: " + r.joinHint()}
 	case r.cluster.Dismissal() != nil:
-		lines = append(lines, admin.DismissedText(r.cluster.Dismissal()))
+		lines = append(lines, clusterstatus.DismissedText(r.cluster.Dismissal()))
 	case st.Member(r.name) == nil:
 		lines = append(lines, "is not a member yet")
 	case st.Member(r.name).GetState() == clusterpb.MemberState_JOINING:
@@ -111,7 +111,7 @@ func (r *readiness) Err() error {
 func (r *readiness) refusesReads() error {
 	switch {
 	case r.cluster.Dismissal() != nil:
-		return errors.New(admin.DismissedText(r.cluster.Dismissal())) // this node was removed from the cluster, and other nodes serve its samples
+		return errors.New(clusterstatus.DismissedText(r.cluster.Dismissal())) // this node was removed from the cluster, and other nodes serve its samples
 	case r.cluster.State().Member(r.name) == nil:
 		return errors.New("is not a member yet")
 	case !r.replayed.Load():

@@ -15,6 +15,7 @@ import (
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/blocks"
 	"github.com/muster-metrics/muster/api/bucketadmin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/api/console"
 	"github.com/muster-metrics/muster/api/prom"
 	"github.com/muster-metrics/muster/api/reports"
@@ -62,8 +63,8 @@ func (n *Node) writeRoutes(senders *reports.Senders) http.Handler {
 		Metrics:    n.usage.MetricsForTenant,
 		Refusals:   senders.Refusals,
 		RuleGroups: n.prom.Rules.Summaries,
-		Disruption: func(st *state.State, t *clusterpb.Tenant) *admin.Disruption {
-			return admin.DisruptionOf(n.Cluster, st, t, n.Cluster.ReportedHealth())
+		Disruption: func(st *state.State, t *clusterpb.Tenant) *clusterstatus.Disruption {
+			return clusterstatus.DisruptionOf(n.Cluster, st, t, n.Cluster.ReportedHealth())
 		},
 	}
 	for pattern, serve := range view.Routes() {
@@ -126,7 +127,7 @@ func (s *statusRecorder) Write(b []byte) (int, error) { return len(b), nil }
 // operatorRoutes returns the handler of the operator port and the Unix socket. admin.Authorize
 // checks access to each route.
 func (n *Node) operatorRoutes(senders *reports.Senders) http.Handler {
-	n.Reg.MustRegister(admin.NewProblemCollector(n.cfg.Name, n.Cluster))
+	n.Reg.MustRegister(clusterstatus.NewProblemCollector(n.cfg.Name, n.Cluster))
 	mux := &n.operatorRouter
 	mux.Handle("GET /metrics", promhttp.HandlerFor(n.Reg, promhttp.HandlerOpts{Registry: n.Reg, EnableOpenMetrics: true}))
 	mux.HandleFunc("/-/healthy", serveHealthy)

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/cluster/backup"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -68,7 +68,7 @@ func (n *Node) checkOtherBackups(ctx context.Context, id string, created time.Ti
 	n.report.otherBackups.Store(&objects)
 	if len(objects) > 0 {
 		n.log.Warn("--init-single created a new cluster, but the bucket has another cluster's backups",
-			"backups", strings.Join(objects, ","), "next", admin.SecondClusterAdvice)
+			"backups", strings.Join(objects, ","), "next", clusterstatus.SecondClusterAdvice)
 	}
 	return true
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 )
 
@@ -103,7 +103,7 @@ func (r *run) grow(ctx context.Context, g growth, meanwhile func(context.Context
 
 // checkStatus checks that the status names the noisy tenant and no other.
 func (r *run) checkStatus(ctx context.Context) error {
-	var status admin.Status
+	var status clusterstatus.Status
 	if err := r.Fleet.Nodes[0].CLIJSON(ctx, &status, "cluster", "status"); err != nil {
 		return err
 	}
