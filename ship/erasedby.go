@@ -8,6 +8,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/tsdb/deleted"
 )
@@ -93,17 +94,18 @@ func (all Deletions) erasedBy(inputs ...catalogue.Block) (hashes []uint64) {
 // isErasedByCopy reports whether a copy of the cluster may have removed samples from a block that this instance has not
 // deleted.
 func (a *tenantAudit) isErasedByCopy(b *catalogue.Block) bool {
-	return a.listed.IsCopy(b.Author) && !a.hasDeletionsOf(b)
+	return a.listed.IsCopy(b.Author) && !hasDeletionsOf(a.tenant, b)
 }
 
-// isReducedByCopy is like isErasedByCopy, but also covers the samples that a copy has left out of its uploads.
-func (a *tenantAudit) isReducedByCopy(b *catalogue.Block) bool {
-	return (a.listed.IsCopy(b.Author) || a.listed.IsCopy(b.FilteredBy)) && !a.hasDeletionsOf(b)
+// isReducedByCopy reports whether a copy of the cluster has erased samples from a block, or left them out of its upload,
+// for a deletion that is not final for the tenant.
+func isReducedByCopy(listed *catalogue.Catalogue, tenant *clusterpb.Tenant, b *catalogue.Block) bool {
+	return (listed.IsCopy(b.Author) || listed.IsCopy(b.FilteredBy)) && !hasDeletionsOf(tenant, b)
 }
 
 // hasDeletionsOf reports whether all deletions that a block reflects are known, and final for this instance.
-func (a *tenantAudit) hasDeletionsOf(b *catalogue.Block) bool {
-	own := DeletionsOf(a.tenant)
+func hasDeletionsOf(tenant *clusterpb.Tenant, b *catalogue.Block) bool {
+	own := DeletionsOf(tenant)
 	isUnknown := func(hash uint64) bool {
 		return !slices.ContainsFunc(own, func(d Deletion) bool { return d.Final != 0 && d.includesHash(hash, b) })
 	}
@@ -118,7 +120,7 @@ func (a *tenantAudit) collectEmptied() {
 	}
 	for _, b := range a.blocks {
 		isEmptied := b.Marked && b.Mark.Reason == catalogue.Erased && b.Mark.Replacement.IsZero() && b.Resolution == 0
-		if isEmptied && !a.isReducedByCopy(&b) {
+		if isEmptied && !isReducedByCopy(a.listed, a.tenant, &b) {
 			b.ErasedBy = DeletionsOf(a.tenant).erasedBy(b)
 			b.Author = a.listed.Instance
 			all = append(all, b)
@@ -132,5 +134,5 @@ func (a *tenantAudit) collectEmptied() {
 
 // provenEmpty returns the blocks whose samples are all deleted for this instance.
 func (a *tenantAudit) provenEmpty() []catalogue.Block {
-	return slices.DeleteFunc(slices.Clone(a.emptied), func(b catalogue.Block) bool { return a.isReducedByCopy(&b) })
+	return slices.DeleteFunc(slices.Clone(a.emptied), func(b catalogue.Block) bool { return isReducedByCopy(a.listed, a.tenant, &b) })
 }

@@ -38,8 +38,8 @@ func TestAMergeDoesNotHideThatACopyHasFilteredAnInput(t *testing.T) {
 	for _, inputs := range [][]*download{{filteredBy(copied), filteredBy(own)}, {filteredBy(own), filteredBy(copied)}} {
 		var m Meta
 		require.NoError(t, rewriter.describeOutput(t.Context(), &m, "", inputs))
-		audit := tenantAudit{listed: catalogue.New(catalogue.Header{Instance: own, Copies: []int64{copied}}, nil)}
-		require.True(t, audit.isReducedByCopy(&catalogue.Block{Author: m.Author, Content: m.Content}))
+		listed := catalogue.New(catalogue.Header{Instance: own, Copies: []int64{copied}}, nil)
+		require.True(t, isReducedByCopy(listed, nil, &catalogue.Block{Author: m.Author, Content: m.Content}))
 	}
 }
 

@@ -60,7 +60,7 @@ func (e *Eraser) searchedFor(of Erasure) map[ulid.ULID]remains {
 	if !exists || !last.deletions.HasSameFinal(of.Deletions) {
 		last = search{of.Deletions, map[ulid.ULID]remains{}}
 	}
-	maps.DeleteFunc(last.found, func(id ulid.ULID, _ remains) bool { return !e.inventory.listed[id].hasMeta })
+	maps.DeleteFunc(last.found, func(id ulid.ULID, _ remains) bool { return !e.inventory.HasMeta(id) })
 	if e.searches == nil {
 		e.searches = map[string]search{}
 	}
@@ -245,9 +245,9 @@ func (t *tenantEraser) candidates() []catalogue.Block {
 		return b.Owner != 0 && b.Owner < t.of.Target.Incarnation && t.of.NotBeforeMs != 0
 	})
 	slices.SortStableFunc(blocks, func(a, b catalogue.Block) int { return a.CoveredBy.Compare(b.CoveredBy) })
-	for _, id := range slices.SortedFunc(maps.Keys(t.inventory.listed), ulid.ULID.Compare) {
-		if _, hasMeta := t.inventory.blocks[id]; !hasMeta {
-			blocks = append(blocks, catalogue.Block{ID: id, Marked: t.inventory.listed[id].marked, MinTime: math.MinInt64 / 2, MaxTime: math.MaxInt64 / 2})
+	for _, id := range t.inventory.IDs() {
+		if !t.inventory.HasEntry(id) {
+			blocks = append(blocks, catalogue.Block{ID: id, Marked: t.inventory.IsMarked(id), MinTime: math.MinInt64 / 2, MaxTime: math.MaxInt64 / 2})
 		}
 	}
 	return blocks
@@ -258,13 +258,13 @@ func (t *tenantEraser) obstacle(b catalogue.Block) Obstacle {
 	switch {
 	case b.Marked:
 		return BlockMarked
-	case t.inventory.listed[b.ID].damaged:
+	case t.inventory.IsDamaged(b.ID):
 		return BlockDamaged
 	case b.Sources == 0:
 		return BlockIncomplete
 	case b.Resolution > 0:
 		return BlockDownsampled
-	case !t.of.mayRewrite(&b):
+	case !mayRewrite(&b, t.of.Target.Cluster, t.of.NotBeforeMs):
 		return BlockForeign
 	}
 	return ""
@@ -317,7 +317,7 @@ func (t *tenantEraser) visit(ctx context.Context, b catalogue.Block) (_ Obstacle
 	}
 	exists, existsErr := t.Bucket.Exists(ctx, b.ID.String()+"/"+metaName)
 	if !exists && b.Sources > 0 && !b.Marked { // the listing may lack the block's replacement
-		delete(t.inventory.blocks, b.ID)
+		t.inventory.Forget(b.ID)
 		t.changed = true
 		return BlockAffected, deletionIDs(t.records), existsErr
 	}

@@ -111,7 +111,7 @@ func (t *tenantRewriter) saveExpired(ctx context.Context) {
 // forgetDeletedBlocks removes the blocks that the listing lacks from the record.
 func (t *tenantEraser) forgetDeletedBlocks() {
 	for _, blocks := range t.expired {
-		maps.DeleteFunc(blocks, func(id ulid.ULID, _ int64) bool { return !t.inventory.listed[id].hasMeta })
+		maps.DeleteFunc(blocks, func(id ulid.ULID, _ int64) bool { return !t.inventory.HasMeta(id) })
 	}
 }
 

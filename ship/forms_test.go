@@ -122,11 +122,11 @@ func TestAnInterruptedImportUploadsEachFormOnce(t *testing.T) {
 	target.BlockForms = true
 	for name, dir := range map[string]string{"Prometheus": split.sources[0].Dir, "0.5.0": marked.root, "0.6.0": split.root} {
 		b := newEraseBed(t)
-		importer := NewImporter(*b.uploads, func(context.Context, ImportTarget) error { return nil }, time.Now)
+		receiver := NewImporter(*b.uploads, func(context.Context, ImportTarget) error { return nil }, time.Now)
 		blocks, err := FindImports(dir, target, nil)
 		require.NoError(t, err)
 		for run := range 3 { // each run is interrupted after one upload
-			present, err := importer.Present(t.Context(), b.list().Catalogue(), "a")
+			present, err := receiver.Present(t.Context(), b.list().Catalogue(), "a")
 			require.NoError(t, err)
 			for _, block := range blocks {
 				if block.IsIn(present) {
@@ -135,7 +135,7 @@ func TestAnInterruptedImportUploadsEachFormOnce(t *testing.T) {
 				require.Less(t, run, 2, name)
 				block.Present = present
 				_, err := block.Send(t.Context(), func(stream io.Reader) error {
-					_, err := importer.Receive(t.Context(), "a", stream)
+					_, err := receiver.Receive(t.Context(), "a", stream)
 					require.NoError(t, err)
 					return io.ErrClosedPipe
 				})

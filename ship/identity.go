@@ -84,15 +84,16 @@ func (i *identity) id() string {
 // check returns an error unless the marker object that identifies the bucket currently exists.
 func (i *identity) check(ctx context.Context) error {
 	if id := i.id(); id != "" {
-		if found, err := i.has(ctx, id); found || err != nil {
+		if found, err := hasMarker(ctx, i.bucket, id); found || err != nil {
 			return err
 		}
 	}
 	return i.resolve(ctx)
 }
 
-func (i *identity) has(ctx context.Context, id string) (bool, error) {
-	found, err := i.bucket.Exists(ctx, identityPrefix+id+markerSuffix)
+// hasMarker reports whether a bucket has the marker object with the given ID.
+func hasMarker(ctx context.Context, b objstore.Bucket, id string) (bool, error) {
+	found, err := b.Exists(ctx, identityPrefix+id+markerSuffix)
 	if err != nil {
 		return false, fmt.Errorf("read %s: %w", identityPrefix, err)
 	}
@@ -167,7 +168,7 @@ func (i *identity) recognize(ctx context.Context, known knownBucket) (string, er
 		}
 		return i.findOrCreate(ctx)
 	}
-	found, err := i.has(ctx, known.ID)
+	found, err := hasMarker(ctx, i.bucket, known.ID)
 	switch {
 	case err != nil:
 		return "", err
@@ -240,7 +241,7 @@ func (i *identity) oldest(ctx context.Context, present string) (string, error) {
 		if id == present {
 			return id, nil
 		}
-		if found, err := i.has(ctx, id); err != nil {
+		if found, err := hasMarker(ctx, i.bucket, id); err != nil {
 			return "", err
 		} else if found {
 			return id, nil

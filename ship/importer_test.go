@@ -181,8 +181,9 @@ func TestATenantDeletedDuringAnImportLeavesNoUnmarkedBlock(t *testing.T) {
 		}
 		_, err := b.importer().Receive(t.Context(), "a", bytes.NewReader(stream))
 		require.Equal(t, step < 3, err != nil, "step %d: %v", step, err)
-		for id, l := range b.list(t).listed {
-			require.True(t, l.marked, "step %d: %s", step, id)
+		listed := b.list(t)
+		for _, id := range listed.IDs() {
+			require.True(t, listed.IsMarked(id), "step %d: %s", step, id)
 		}
 	}
 }

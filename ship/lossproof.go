@@ -59,7 +59,7 @@ func (a *tenantAudit) intactInputs() map[catalogue.Input]bool {
 	inputs := map[catalogue.Input]bool{}
 	holders := a.provenEmpty()
 	for i := range a.blocks {
-		if b := &a.blocks[i]; !b.Marked && a.counts(b) && !a.faulty[b.ID] && !a.isReducedByCopy(b) {
+		if b := &a.blocks[i]; !b.Marked && a.counts(b) && !a.faulty[b.ID] && !isReducedByCopy(a.listed, a.tenant, b) {
 			holders = append(holders, *b)
 		}
 	}

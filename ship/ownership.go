@@ -38,9 +38,10 @@ func mayExpire(m catalogue.Meta, cluster string, known recordedBlocks) bool {
 	return classifySources(m.SourceIDs, known, hasClusterLabel(&m.Block, cluster)) == ours
 }
 
-// mayRewrite reports whether the erasure may replace a block that belongs to no deleted tenant.
-func (of Erasure) mayRewrite(b *catalogue.Block) bool {
-	return b.Owner != 0 || (hasClusterLabel(b, of.Target.Cluster) && b.FirstMs >= of.NotBeforeMs)
+// mayRewrite reports whether an erasure may replace a block that belongs to no deleted tenant. A block that began
+// before notBeforeMs may belong to a former tenant of the same name.
+func mayRewrite(b *catalogue.Block, cluster string, notBeforeMs int64) bool {
+	return b.Owner != 0 || (hasClusterLabel(b, cluster) && b.FirstMs >= notBeforeMs)
 }
 
 // maySweep reports whether a sweep may delete a block once it is due. markedBy is the cluster in its deletion mark.

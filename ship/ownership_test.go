@@ -37,11 +37,10 @@ func TestTheOwnershipRulesDifferOnlyAsIntended(t *testing.T) {
 		}
 		known := recordedBlocks{ended: map[ulid.ULID]bool{c.source: c.recorded}}
 		purge := Purge{Replicas: []string{"receive-0", ""}, Since: recreated}
-		erasure := Erasure{Target: ImportTarget{Cluster: cluster}, NotBeforeMs: recreated.UnixMilli()}
 		require.Equal(t, c.want, allowed{
 			purge:   purge.verdictOn(m, cluster, known) == ours,
 			expire:  mayExpire(m, cluster, known),
-			rewrite: erasure.mayRewrite(&m.Block),
+			rewrite: mayRewrite(&m.Block, cluster, recreated.UnixMilli()),
 			sweep:   maySweep(&m.Block, cluster, c.markedBy),
 		}, name)
 	}

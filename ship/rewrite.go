@@ -89,7 +89,7 @@ func (r *Rewriter) forTenant(of Erasure) (*tenantRewriter, error) {
 
 // checkBucket returns an error for another bucket or an unmounted directory, in which nothing would be found.
 func (t *tenantRewriter) checkBucket(ctx context.Context) error {
-	found, err := (&identity{bucket: t.Bucket}).has(ctx, t.of.Bucket)
+	found, err := hasMarker(ctx, t.Bucket, t.of.Bucket)
 	if err == nil && !found {
 		err = fmt.Errorf("the bucket has no %s%s%s, so the nodes use another one: check its configuration", identityPrefix, t.of.Bucket, markerSuffix)
 	}

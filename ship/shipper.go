@@ -167,6 +167,9 @@ func New(cfg Config) *Shipper {
 	return s
 }
 
+// Config returns the Shipper's configuration, with its defaults. Only tests change it, and only between scans.
+func (s *Shipper) Config() *Config { return &s.cfg }
+
 // monitor returns the bucket if it is monitored, or nil.
 func (s *Shipper) monitor() *MonitoredBucket {
 	m, _ := s.cfg.Bucket.(*MonitoredBucket)
