@@ -72,7 +72,7 @@ linters:
     generated: strict
     presets: [std-error-handling]
     rules:
-      - path: _test\.go
+      - path: _test\.go|^ship/shiptest/
         linters: [gosec, noctx, unparam, errcheck, bodyclose]
       - path: ^scripts/testreport/ # its arguments are the command to run and the directory to write
         text: G70[23]

@@ -15,19 +15,15 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/storage"
 
+	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/ship/merge"
 	"github.com/muster-metrics/muster/tsdb/dedup"
 	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
-const (
-	// maxMergeFailures is the number of failed builds of a window after which this node uploads its own
-	// blocks unmerged. A full disk must not stop uploads, because only uploads let retention free it.
-	maxMergeFailures = 3
-
-	// The chunk files of a merged block are preallocated at a size between these limits.
-	minSegmentBytes, maxSegmentBytes = 64 << 10, 512 << 20
-)
+// maxMergeFailures is the number of failed builds of a window after which this node uploads its own
+// blocks unmerged. A full disk must not stop uploads, because only uploads let retention free it.
+const maxMergeFailures = 3
 
 // input is a member's block that goes into a merge.
 type input struct {
@@ -56,11 +52,6 @@ type built struct {
 	omitsWaiting bool
 }
 
-// bucketError marks a shipping error that was caused by the bucket.
-type bucketError struct{ error }
-
-func (e bucketError) Unwrap() error { return e.error }
-
 // scratchDir returns the directory for blocks that are being merged.
 func (s *Shipper) scratchDir() string {
 	return filepath.Join(filepath.Dir(s.cfg.Ledger.path), "merging")
@@ -72,7 +63,7 @@ func (s *Shipper) scratchDir() string {
 func (s *Shipper) build(ctx context.Context, state *sourceState, j job) (uploaded bool, err error) {
 	// Announce the build before asking the members, so that of two builders at least one sees the other.
 	s.setBuilding(state, j.Window)
-	defer s.setBuilding(state, Window{})
+	defer s.setBuilding(state, layout.Window{})
 	bucket := s.bucketID()
 	inputs, busy := s.listFitting(ctx, &j, bucket)
 	if busy && !j.forced && !j.overdue || !slices.ContainsFunc(inputs, s.isOwnWaiting) {
@@ -115,7 +106,7 @@ func (s *Shipper) build(ctx context.Context, state *sourceState, j job) (uploade
 	return uploaded, errors.Join(unread, s.notify(ctx, j.Window, bucket, b))
 }
 
-func (s *Shipper) setBuilding(state *sourceState, w Window) {
+func (s *Shipper) setBuilding(state *sourceState, w layout.Window) {
 	s.statesMu.Lock()
 	defer s.statesMu.Unlock()
 	state.building = w
@@ -208,7 +199,7 @@ func (s *Shipper) merge(ctx context.Context, dir string, j job, inputs []input, 
 			size += in.segmentBytes()
 		}
 	}
-	o := merge.Options{Merge: dedup.MergeChunks, SegmentBytes: min(size+minSegmentBytes, maxSegmentBytes), Progress: func(needed int64) error {
+	o := merge.Options{Merge: dedup.MergeChunks, SegmentBytes: min(size+layout.MinSegmentBytes, layout.MaxSegmentBytes), Progress: func(needed int64) error {
 		s.progress.Add(1)
 		if p.checkSpace == nil {
 			return nil
@@ -234,14 +225,14 @@ func (s *Shipper) merge(ctx context.Context, dir string, j job, inputs []input, 
 	for i, in := range inputs {
 		sets[i] = merge.Input{Node: in.node, Shipped: in.Shipped, Fetched: in.Fetched, VoteOnly: in.voteOnly, Samples: in.Samples}
 		if in.node != s.cfg.Node {
-			series, err := s.cfg.Members.OpenBlock(ctx, in.node, j.key(), in.ID, j.form().IsExact())
+			series, err := s.cfg.Members.OpenBlock(ctx, in.node, j.Key(), in.ID, j.form().IsExact())
 			sets[i].Series = series
 			if err != nil {
 				return built{}, &merge.InputError{Index: i, Err: err}
 			}
 			continue
 		}
-		series, block, err := s.OpenBlock(ctx, j.key(), in.ID, j.form().IsExact())
+		series, block, err := s.OpenBlock(ctx, j.Key(), in.ID, j.form().IsExact())
 		sets[i].Series = series
 		if err != nil {
 			return built{}, &merge.InputError{Index: i, Err: err}
@@ -267,7 +258,7 @@ func (s *Shipper) merge(ctx context.Context, dir string, j job, inputs []input, 
 // ownBlock returns the first of this node's waiting blocks that can be uploaded unmerged. A block with an
 // outvoted value is copied without it, using the disk's reserve if necessary. If that fails, the block
 // waits for a limited time, in which other uploads can free the disk.
-func (s *Shipper) ownBlock(ctx context.Context, dir string, src Source, j job, inputs []input) (b built, err error) {
+func (s *Shipper) ownBlock(ctx context.Context, dir string, src layout.Source, j job, inputs []input) (b built, err error) {
 	for _, in := range inputs {
 		if !s.isOwnWaiting(in) {
 			continue
@@ -304,21 +295,21 @@ func (s *Shipper) ownBlock(ctx context.Context, dir string, src Source, j job, i
 // wholeBlock returns a local block for upload as it is, which needs no disk space. A block with labels
 // that must be renamed or marked, or with deleted samples or label strings, is copied instead, and so is a part
 // of a longer block, using the disk's reserve if necessary.
-func (s *Shipper) wholeBlock(ctx context.Context, dir string, src Source, j job, in input) (built, error) {
+func (s *Shipper) wholeBlock(ctx context.Context, dir string, src layout.Source, j job, in input) (built, error) {
 	b, err := s.open(ctx, src, in.ID)
 	if err != nil {
 		return built{}, err
 	}
 	names, _, err := b.files.Querier.LabelNames(ctx, nil)
 	collides := slices.ContainsFunc(j.names.Affected(j.form().IsExact()), func(name string) bool { return slices.Contains(names, name) })
-	found, searchErr := j.filter.search(ctx, b.Dir, true)
-	if err = errors.Join(err, searchErr, b.Close()); err != nil || collides || !found.isEmpty() {
+	found, searchErr := j.filter.Search(ctx, b.Dir, true)
+	if err = errors.Join(err, searchErr, b.Close()); err != nil || collides || !found.IsEmpty() {
 		return s.merge(ctx, dir, j, []input{in}, pass{})
 	}
 	if in.Longer {
 		part, err := s.merge(ctx, dir, j, []input{in}, pass{})
 		if err != nil {
-			return built{}, partCopyError{err, partOf(b.Block)}
+			return built{}, partCopyError{err, layout.PartOf(b.Block)}
 		}
 		return part, nil
 	}
@@ -332,7 +323,7 @@ var errNewDeletion = errors.New("a deletion of series became final during the up
 
 // uploadBuilt uploads the parts of a window. After a crash between two parts, all local blocks still wait,
 // and the next build uploads the first part a second time.
-func (s *Shipper) uploadBuilt(ctx context.Context, src Source, j job, b built) error {
+func (s *Shipper) uploadBuilt(ctx context.Context, src layout.Source, j job, b built) error {
 	if j.content = cmp.Or(j.content, b.content); j.content != b.content {
 		j.id, j.content = ulid.ULID{}, ""
 		return errInputsChanged
@@ -357,8 +348,8 @@ func (s *Shipper) uploadBuilt(ctx context.Context, src Source, j job, b built) e
 }
 
 // uploadPart uploads one block and verifies the upload.
-func (s *Shipper) uploadPart(ctx context.Context, src Source, j job, b merge.Part, of built) error {
-	want, err := metaOf(b.Block, j.idFor(b.Form), src.labelsFor(b.Form), s.cfg.Now())
+func (s *Shipper) uploadPart(ctx context.Context, src layout.Source, j job, b merge.Part, of built) error {
+	want, err := layout.MetaOf(b.Block, j.idFor(b.Form), src.LabelsFor(b.Form), s.cfg.Now())
 	if err != nil {
 		return err
 	}
@@ -366,31 +357,31 @@ func (s *Shipper) uploadPart(ctx context.Context, src Source, j job, b merge.Par
 	if err != nil {
 		return err
 	}
-	proceed := func(*Meta) error {
+	proceed := func(*layout.Meta) error {
 		s.progress.Add(1)
-		if !j.filter.includes(s.filterFor(src, j)) {
+		if !j.filter.Includes(s.filterFor(src, j)) {
 			return errNewDeletion
 		}
 		return nil
 	}
-	open := func(f File) (io.ReadCloser, error) {
+	open := func(f layout.File) (io.ReadCloser, error) {
 		if err := proceed(nil); err != nil {
 			return nil, err
 		}
-		return filesIn(b.Dir)(f)
+		return layout.FilesIn(b.Dir)(f)
 	}
-	n, err := upload(ctx, s.cfg.Bucket, open, want, proceed)
+	n, err := layout.Upload(ctx, s.cfg.Bucket, open, want, proceed)
 	if err != nil {
 		return err
 	}
 	s.m.uploads.WithLabelValues(src.Tenant).Inc()
 	s.m.bytes.Add(float64(n))
-	err = verify(ctx, s.cfg.Bucket, want)
+	err = layout.Verify(ctx, s.cfg.Bucket, want)
 	if m := s.monitor(); m != nil && err == nil {
-		err = m.checkIdentity(ctx) // the bucket may have been unmounted since the test write
+		err = m.CheckIdentity(ctx) // the bucket may have been unmounted since the test write
 	}
 	if err != nil {
-		return bucketError{err}
+		return layout.BucketError{Err: err}
 	}
 	s.log.Info("block is in the bucket", "tenant", src.Tenant, "block", want.ULID.String(), "inputs", len(of.inputs),
 		"samples", b.Stats.NumSamples, "mint", b.MinTime, "maxt", b.MaxTime)

@@ -1,9 +1,8 @@
-package ship
+package ship_test
 
 import (
 	"context"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,9 +14,10 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"github.com/thanos-io/objstore"
 
 	"github.com/muster-metrics/muster/scripts/testkit"
+	"github.com/muster-metrics/muster/ship/layout"
+	"github.com/muster-metrics/muster/ship/shiptest"
 )
 
 // childEnv is the environment variable that makes this test binary run as a child process, which
@@ -28,7 +28,7 @@ const childEnv = "MUSTER_SHIP_CHILD"
 func childMain() {
 	args := strings.Split(os.Getenv(childEnv), "\n")
 	size, _ := strconv.Atoi(args[1])
-	c, err := openCluster(args[0], size)
+	c, err := shiptest.OpenCluster(args[0], size)
 	if err == nil {
 		seen := map[string]int{}
 		reach := func(step string) {
@@ -37,12 +37,12 @@ func childMain() {
 				select {} // wait for SIGKILL to arrive
 			}
 		}
-		c.fault = func(call, _ string) error { reach(call); return nil }
-		n := c.nodes[0]
-		n.bucket.Bucket = steppingBucket{n.bucket.Bucket, reach}
-		n.cfg.Confirm = func(context.Context, Source) error { reach("confirm"); return nil }
-		n.cfg.Now = anotherDayOfThisMonth
-		_, err = n.scanAll(context.Background(), false)
+		c.Fault = func(call, _ string) error { reach(call); return nil }
+		n := c.Nodes[0]
+		n.Bucket.Bucket = shiptest.SteppingBucket{Bucket: n.Bucket.Bucket, Reach: reach}
+		n.Config().Confirm = func(context.Context, layout.Source) error { reach("confirm"); return nil }
+		n.Config().Now = anotherDayOfThisMonth
+		_, err = n.ScanAll(context.Background(), false)
 	}
 	fmt.Fprintln(os.Stderr, "not killed:", err)
 	os.Exit(1)
@@ -58,30 +58,6 @@ func anotherDayOfThisMonth() time.Time {
 	return now.AddDate(0, 0, -1)
 }
 
-// steppingBucket reports a step in the middle and at the end of each upload, and after each deletion. The first
-// upload is the record of the block's ID.
-type steppingBucket struct {
-	objstore.Bucket
-	reach func(step string)
-}
-
-func (b steppingBucket) Upload(ctx context.Context, name string, r io.Reader, opts ...objstore.ObjectUploadOption) error {
-	err := b.Bucket.Upload(ctx, name, io.MultiReader(io.LimitReader(r, 20), b, r), opts...)
-	b.reach("uploaded")
-	return err
-}
-
-func (b steppingBucket) Delete(ctx context.Context, name string) error {
-	err := b.Bucket.Delete(ctx, name)
-	b.reach("deleted")
-	return err
-}
-
-func (b steppingBucket) Read([]byte) (int, error) {
-	b.reach("uploading")
-	return 0, io.EOF
-}
-
 // All nodes are killed at each step of a build. No block counts as shipped unless the bucket has its
 // samples. After the restart, another node completes the upload.
 func TestKilledAtEveryStep(t *testing.T) {
@@ -91,37 +67,37 @@ func TestKilledAtEveryStep(t *testing.T) {
 		"uploading 2", "uploaded 2", "uploading 3", "uploaded 3", "uploading 4", "uploaded 4", "notice 1", "notice 2",
 	}
 	for _, size := range []int{3, 5} {
-		template := newCluster(t, t.TempDir(), size)
-		template.replicate(t, 0)
+		template := shiptest.NewCluster(t, t.TempDir(), size)
+		template.Replicate(t, 0)
 		for i, step := range steps {
 			t.Run(fmt.Sprint(size, " nodes, ", step), func(t *testing.T) {
 				dir := t.TempDir()
-				require.NoError(t, os.CopyFS(dir, os.DirFS(template.dir)))
+				require.NoError(t, os.CopyFS(dir, os.DirFS(template.Dir)))
 				runChild(t, dir, size, step)
 
-				c := newCluster(t, dir, size)
-				const copyOfAll = clusterSeries * samples
+				c := shiptest.NewCluster(t, dir, size)
+				const copyOfAll = shiptest.ClusterSeries * shiptest.Samples
 				if i < slices.Index(steps, "uploaded 4") {
-					require.Empty(t, blocksOf(t, c.root()))
+					require.Empty(t, shiptest.BlocksOf(t, c.Root()))
 				} else {
-					require.Equal(t, copyOfAll, samplesIn(t, c.root()))
+					require.Equal(t, copyOfAll, shiptest.SamplesIn(t, c.Root()))
 				}
 				if i < slices.Index(steps, "notice 1") {
-					require.Equal(t, slices.Repeat([]int{1}, size), c.pending(t), "a block is shipped before the upload was verified")
+					require.Equal(t, slices.Repeat([]int{1}, size), c.Pending(t), "a block is shipped before the upload was verified")
 				}
 
-				for _, n := range slices.Backward(c.nodes) {
+				for _, n := range slices.Backward(c.Nodes) {
 					_, err := n.Sync(t.Context())
 					require.NoError(t, err)
-					left, _ := filepath.Glob(filepath.Join(n.scratchDir(), "*"))
+					left, _ := filepath.Glob(filepath.Join(n.ScratchDir(), "*"))
 					require.Empty(t, left)
 				}
-				require.Equal(t, make([]int, size), c.pending(t))
-				require.GreaterOrEqual(t, samplesIn(t, c.root()), copyOfAll)
+				require.Equal(t, make([]int, size), c.Pending(t))
+				require.GreaterOrEqual(t, shiptest.SamplesIn(t, c.Root()), copyOfAll)
 				if i < slices.Index(steps, "uploaded 4") || size == 3 && i >= slices.Index(steps, "notice 1") {
-					c.requireOneCopy(t, 1, 1)
+					c.RequireOneCopy(t, 1, 1)
 				}
-				require.LessOrEqual(t, samplesIn(t, c.root()), 2*copyOfAll)
+				require.LessOrEqual(t, shiptest.SamplesIn(t, c.Root()), 2*copyOfAll)
 			})
 		}
 	}

@@ -12,7 +12,7 @@
 //  1. Once a window is due, each node that has a waiting block in it asks the other members which
 //     windows they offer to build (schedule.go).
 //  2. The builder is the first of these nodes by a hash of tenant, window and node, unless another has
-//     begun. It records a new block ID in the bucket (uploads.go), and confirms that the tenant still
+//     begun. It records a new block ID in the bucket (layout.Uploads), and confirms that the tenant still
 //     exists. An impaired node makes no offers, and builds only the windows that no other node offers.
 //  3. It reads all members' blocks of the window, writes the series that have unshipped
 //     samples as one block, and verifies that block against its inputs (package merge). If series have
@@ -22,7 +22,7 @@
 //     them to its ledger. Of a longer block, only the part in the window is shipped (parts.go).
 //
 // After a crash before meta.json is uploaded, all blocks still wait. Readers ignore the partial
-// block, and a Sweeper or a Thanos Compactor removes it. After a later crash or a lost notification,
+// block, and a listing.Sweeper or a Thanos Compactor removes it. After a later crash or a lost notification,
 // the next builder subtracts the blocks that are already shipped, and at worst uploads the window twice.
 //
 // A member that is down, runs an older release or uses another bucket is left out, and ships its
@@ -62,19 +62,15 @@
 // and its block awaits an upload again. The ledger is valid for one bucket: ledger/bucket.json has that bucket's id,
 // the time of its first use as since_ms, and a hash of its settings as location.
 //
-// # Lost blocks
+// # Files
 //
-// A loss ends only if the block returns, or on one of these proofs:
+//   - finding the waiting blocks: shipper.go, scan.go, scanerrors.go
+//   - when a window is due, and which node builds it: schedule.go
+//   - building and uploading a window: shiptenant.go, build.go, content.go; waiting for replicas: voters.go
+//   - requests between members: members.go, notify.go
+//   - the ledger: ledger.go, parts.go, settled.go, localmerge.go, formerbuckets.go
+//   - uploads after a loss: reupload.go
+//   - the bucket's health and identity: monitor.go, identity.go
 //
-//   - Other blocks have exactly its sources, or all samples of the up to 128 local blocks from which it was built,
-//     except for samples that this cluster has deleted.
-//   - Other blocks have the same series and timestamps, according to a hash. For uploads without a hash, as in blocks
-//     of Thanos or of 0.7.0, the same time range and number of samples must suffice. Imports also need the same values.
-//   - All its sources were imported, and have been imported again under the same keys (importproof.go).
-//   - The nodes had no gap in that time, and the samples that they have uploaded again or erased for deletions add up
-//     to at least its number. Deleted samples count once the nodes have erased them.
-//
-// An upload after a loss extends the local retention only once for each two-hour range. A damaged block is marked
-// when new blocks have all its samples. After a restore or take-over, the blocks in the former instance's last
-// catalogue are expected too; its later uploads can vanish unnoticed until the next listing.
+// The other jobs in the bucket have their own packages: listing, importer and rewrite. All share package layout.
 package ship

@@ -1,4 +1,4 @@
-package ship
+package ship_test
 
 import (
 	"context"
@@ -10,18 +10,22 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
+
+	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/layout"
+	"github.com/muster-metrics/muster/ship/shiptest"
 )
 
 // Retention runs as soon as a node starts, before the bucket's ID has been verified. It must not
 // delete blocks until then.
 func TestNoBlockMayBeDeletedAfterARestartUntilTheBucketIsRecognized(t *testing.T) {
-	b := newBed(t, "a")
-	b.monitor(t, folderAt(t, b.root))
-	id := writeBlock(t, b.sources[0].Dir, 0, 1)
-	b.sync(t)
-	mount := b.unmount(t)
-	bucket := b.monitor(t, folderAt(t, b.root))
-	later := DelayedLedger{Ledger: b.ledger, Now: func() time.Time { return time.Now().Add(24 * time.Hour) }}
+	b := shiptest.NewBed(t, "a")
+	b.Monitor(t, folderAt(t, b.Root))
+	id := shiptest.WriteBlock(t, b.Sources[0].Dir, 0, 1)
+	b.Sync(t)
+	mount := unmount(b, t)
+	bucket := b.Monitor(t, folderAt(t, b.Root))
+	later := ship.DelayedLedger{Ledger: b.Ledger, Now: func() time.Time { return time.Now().Add(24 * time.Hour) }}
 	require.False(t, later.Safe("a", 7, id))
 	mount()
 	require.NoError(t, bucket.Probe(t.Context()))
@@ -31,13 +35,13 @@ func TestNoBlockMayBeDeletedAfterARestartUntilTheBucketIsRecognized(t *testing.T
 // On a full disk, retention must be able to delete uploaded blocks even though the bucket's ID
 // cannot be saved locally.
 func TestBlocksAreSafeAlthoughTheIdentityCannotBeSaved(t *testing.T) {
-	b := newBed(t, "a")
-	writeBlock(t, b.sources[0].Dir, 0, 1)
-	b.sync(t)
-	bucket := b.monitor(t, folderAt(t, b.root))
-	require.NoError(t, os.MkdirAll(filepath.Join(b.data, "ledger", identityFile+".tmp", "in the way"), 0o700))
+	b := shiptest.NewBed(t, "a")
+	shiptest.WriteBlock(t, b.Sources[0].Dir, 0, 1)
+	b.Sync(t)
+	bucket := b.Monitor(t, folderAt(t, b.Root))
+	require.NoError(t, os.MkdirAll(filepath.Join(b.Data, "ledger", ship.IdentityFile+".tmp", "in the way"), 0o700))
 	require.ErrorContains(t, bucket.Probe(t.Context()), "save the bucket's ID")
-	require.False(t, b.ledger.Doubted())
+	require.False(t, b.Ledger.Doubted())
 }
 
 // staleListing is a bucket whose listing still includes a deleted bucket ID marker object.
@@ -47,7 +51,7 @@ type staleListing struct {
 }
 
 func (b *staleListing) Iter(ctx context.Context, dir string, f func(string) error, opts ...objstore.IterOption) error {
-	if dir == identityPrefix && b.deleted != "" {
+	if dir == layout.IdentityPrefix && b.deleted != "" {
 		if err := f(b.deleted); err != nil {
 			return err
 		}
@@ -58,16 +62,16 @@ func (b *staleListing) Iter(ctx context.Context, dir string, f func(string) erro
 func TestADeletedMarkerThatIsStillListedDoesNotStopUploads(t *testing.T) {
 	for _, when := range []string{"at the first start", "later"} {
 		t.Run(when, func(t *testing.T) {
-			b, listing := newBed(t, "a"), &staleListing{Bucket: objstore.NewInMemBucket()}
-			bucket := b.monitor(t, listing)
+			b, listing := shiptest.NewBed(t, "a"), &staleListing{Bucket: objstore.NewInMemBucket()}
+			bucket := b.Monitor(t, listing)
 			if when == "later" {
 				require.NoError(t, bucket.Probe(t.Context()))
 			}
-			listing.deleted = identityPrefix + ulid.ULID{}.String() + markerSuffix
+			listing.deleted = layout.IdentityPrefix + ulid.ULID{}.String() + layout.MarkerSuffix
 			require.NoError(t, bucket.Probe(t.Context()))
 			listing.deleted = ""
-			writeBlock(t, b.sources[0].Dir, 0, 1)
-			require.Equal(t, 1, b.sync(t))
+			shiptest.WriteBlock(t, b.Sources[0].Dir, 0, 1)
+			require.Equal(t, 1, b.Sync(t))
 		})
 	}
 }

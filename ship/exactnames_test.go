@@ -1,4 +1,4 @@
-package ship
+package ship_test
 
 import (
 	"errors"
@@ -8,28 +8,29 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/shiptest"
 	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
 func TestTheBuilderDecidesWhetherABlockHasExactNames(t *testing.T) {
 	for _, exact := range []bool{false, true} {
 		for _, space := range []error{nil, errors.New("disk is full")} { // a full disk causes an unmerged upload
-			c := newCluster(t, t.TempDir(), 2)
-			for i, n := range c.nodes {
-				own(t, n.src.Dir, labels.FromStrings("__name__", "m", "exported_tenant_id", "x"))
+			c := shiptest.NewCluster(t, t.TempDir(), 2)
+			for i, n := range c.Nodes {
+				WriteOwn(t, n.Src.Dir, labels.FromStrings("__name__", "m", "exported_tenant_id", "x"))
 				if exact == (i == 0) {
-					n.cfg.Form = func() exported.Form { return exported.Marked }
+					n.Config().Form = func() exported.Form { return exported.Marked }
 				}
-				n.cfg.CheckSpace = func(int64) error { return space }
+				n.Config().CheckSpace = func(int64) error { return space }
 			}
-			_, err := c.nodes[0].Sync(t.Context())
+			_, err := c.Nodes[0].Sync(t.Context())
 			require.NoError(t, err)
 			want := `{__name__="m", exported_tenant_id="x"} 0 240`
 			if exact {
 				want = `{__name__="m", __written_names__="0,0", exported_tenant_id="x"} 0 240`
 			}
-			wantLines(t, opened(t, onlyBlock(t, c.root())), want)
-			id := blocksOf(t, c.root())[0]
+			wantLines(t, opened(t, shiptest.OnlyBlock(t, c.Root())), want)
+			id := shiptest.BlocksOf(t, c.Root())[0]
 			require.Equal(t, exact, id == catalogue.WithForm(id, exported.Marked))
 		}
 	}
@@ -52,9 +53,9 @@ func labelMixes() []labels.Labels {
 }
 
 func TestExactNamesKeepEveryMixOfLabelsDistinct(t *testing.T) {
-	b, all := newBed(t, "shop"), labelMixes()
-	b.shipper.cfg.Form = func() exported.Form { return exported.Marked }
-	own(t, b.sources[0].Dir, all...)
-	b.sync(t)
-	require.Len(t, opened(t, onlyBlock(t, b.root)), len(all))
+	b, all := shiptest.NewBed(t, "shop"), labelMixes()
+	b.Shipper.Config().Form = func() exported.Form { return exported.Marked }
+	WriteOwn(t, b.Sources[0].Dir, all...)
+	b.Sync(t)
+	require.Len(t, opened(t, shiptest.OnlyBlock(t, b.Root)), len(all))
 }

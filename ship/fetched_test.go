@@ -1,4 +1,4 @@
-package ship
+package ship_test
 
 import (
 	"context"
@@ -11,6 +11,9 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/layout"
+	"github.com/muster-metrics/muster/ship/shiptest"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
@@ -19,54 +22,54 @@ import (
 // its samples are already in the given bucket.
 func writeFetched(t *testing.T, dir string, mint int64, bucket string) ulid.ULID {
 	t.Helper()
-	id := writeBlock(t, dir, mint, 1)
+	id := shiptest.WriteBlock(t, dir, mint, 1)
 	b, err := blockdir.Read(filepath.Join(dir, id.String()), id)
 	require.NoError(t, err)
 	blockdir.MarkShipped(&b.BlockMeta, bucket)
-	require.NoError(t, durable.WriteJSON(filepath.Join(b.Dir, metaName), b.BlockMeta))
+	require.NoError(t, durable.WriteJSON(filepath.Join(b.Dir, layout.MetaName), b.BlockMeta))
 	return id
 }
 
 func TestAFetchedBlockIsUploadedUnlessThisBucketHasItsSamples(t *testing.T) {
-	b := newBed(t, "a")
-	bucket, dir := b.monitor(t, folderAt(t, b.root)), b.sources[0].Dir
+	b := shiptest.NewBed(t, "a")
+	bucket, dir := b.Monitor(t, folderAt(t, b.Root)), b.Sources[0].Dir
 	require.NoError(t, bucket.Probe(t.Context()))
 	shipped := writeFetched(t, dir, 0, bucket.ID())
-	writeFetched(t, dir, 2*hour, "other")
-	writeFetched(t, dir, 4*hour, "")
-	require.Equal(t, 2, b.sync(t))
-	require.Equal(t, 2*samples, samplesIn(t, b.root))
-	require.True(t, b.safe(0, shipped))
-	require.Zero(t, b.shipper.Pending())
-	require.False(t, DelayedLedger{Ledger: b.ledger}.Safe("a", 7, shipped), "the sources may have uploaded a moment ago")
-	require.True(t, DelayedLedger{Ledger: b.ledger, Now: func() time.Time { return time.Now().Add(keepAfterUpload) }}.Safe("a", 7, shipped))
+	writeFetched(t, dir, 2*shiptest.Hour, "other")
+	writeFetched(t, dir, 4*shiptest.Hour, "")
+	require.Equal(t, 2, b.Sync(t))
+	require.Equal(t, 2*shiptest.Samples, shiptest.SamplesIn(t, b.Root))
+	require.True(t, b.IsShipped(0, shipped))
+	require.Zero(t, b.Shipper.Pending())
+	require.False(t, ship.DelayedLedger{Ledger: b.Ledger}.Safe("a", 7, shipped), "the sources may have uploaded a moment ago")
+	require.True(t, ship.DelayedLedger{Ledger: b.Ledger, Now: func() time.Time { return time.Now().Add(ship.KeepAfterUpload) }}.Safe("a", 7, shipped))
 
 	next := t.TempDir()
-	require.NoError(t, b.monitor(t, folderAt(t, next)).Probe(t.Context()))
-	require.Equal(t, 3, b.sync(t), "the node has another bucket")
-	require.Equal(t, 3*samples, samplesIn(t, next))
+	require.NoError(t, b.Monitor(t, folderAt(t, next)).Probe(t.Context()))
+	require.Equal(t, 3, b.Sync(t), "the node has another bucket")
+	require.Equal(t, 3*shiptest.Samples, shiptest.SamplesIn(t, next))
 }
 
 func TestAdoptedBlocksAreShipped(t *testing.T) {
-	b := newBed(t, "a")
-	src, old := &b.sources[0], time.Now().Add(-time.Hour)
-	writeBlock(t, src.Dir, 0, 1)
+	b := shiptest.NewBed(t, "a")
+	src, old := &b.Sources[0], time.Now().Add(-time.Hour)
+	shiptest.WriteBlock(t, src.Dir, 0, 1)
 	require.NoError(t, os.Chtimes(src.Dir, old, old))
-	b.sync(t)
-	b.sync(t) // after this scan, the shipper rereads the directories only if they change
+	b.Sync(t)
+	b.Sync(t) // after this scan, the shipper rereads the directories only if they change
 
 	dir, damage := t.TempDir(), errors.New("damaged")
-	kept := writeBlock(t, dir, 0, 3)
+	kept := shiptest.WriteBlock(t, dir, 0, 3)
 	require.NoError(t, os.Chtimes(dir, old, old.Add(-time.Hour)))
-	src.Adopted = []AdoptedDir{{
+	src.Adopted = []layout.AdoptedDir{{
 		Dir:   dir,
 		Check: func(context.Context, ulid.ULID) error { return damage },
 	}}
-	_, err := b.shipper.Sync(t.Context())
+	_, err := b.Shipper.Sync(t.Context())
 	require.ErrorIs(t, err, damage)
-	require.Equal(t, 1, b.shipper.Pending())
+	require.Equal(t, 1, b.Shipper.Pending())
 	damage = nil
-	require.Equal(t, 1, b.sync(t))
-	require.True(t, b.safe(0, kept))
-	require.Equal(t, 3*samples, samplesIn(t, b.root), "the series that this node has already shipped is subtracted")
+	require.Equal(t, 1, b.Sync(t))
+	require.True(t, b.IsShipped(0, kept))
+	require.Equal(t, 3*shiptest.Samples, shiptest.SamplesIn(t, b.Root), "the series that this node has already shipped is subtracted")
 }

@@ -1,4 +1,4 @@
-package ship
+package ship_test
 
 import (
 	"context"
@@ -15,6 +15,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/scripts/testkit"
+	"github.com/muster-metrics/muster/ship/importer"
+	"github.com/muster-metrics/muster/ship/layout"
+	"github.com/muster-metrics/muster/ship/shiptest"
+	"github.com/muster-metrics/muster/ship/shiptest/jobtest"
 	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
@@ -25,108 +29,108 @@ var bothForms = []labels.Labels{
 }
 
 // newFormBed returns a bed whose shipper has a waiting block with the given series.
-func newFormBed(t *testing.T, f exported.Form, series ...labels.Labels) eraseBed {
-	b := newEraseBed(t)
-	b.sources = []Source{importTarget.Source()}
-	b.sources[0].Dir = t.TempDir()
-	b.shipper.cfg.Form, b.shipper.cfg.Uploads = func() exported.Form { return f }, b.uploads
-	own(t, b.sources[0].Dir, series...)
+func newFormBed(t *testing.T, f exported.Form, series ...labels.Labels) jobtest.EraseBed {
+	b := jobtest.NewEraseBed(t)
+	b.Sources = []layout.Source{shiptest.ImportTarget.Source()}
+	b.Sources[0].Dir = t.TempDir()
+	b.Shipper.Config().Form, b.Shipper.Config().Uploads = func() exported.Form { return f }, b.Uploads
+	WriteOwn(t, b.Sources[0].Dir, series...)
 	return b
 }
 
 // requireWritten checks that the live blocks are recorded, have the StoreAPI's labels, and restore to the series.
-func (b eraseBed) requireWritten(series ...labels.Labels) {
+func requireWritten(b jobtest.EraseBed, series ...labels.Labels) {
 	var got, want []string
-	names := exported.NamesOf(importTarget.Source().Labels)
-	for _, listed := range b.list().Catalogue().Of("a") {
+	names := exported.NamesOf(shiptest.ImportTarget.Source().Labels)
+	for _, listed := range b.List().Catalogue().Of("a") {
 		if !listed.IsLive() {
 			continue
 		}
-		require.EqualValues(b.t, 1, listed.Owner)
-		require.True(b.t, listed.Form.IsExact() && listed.Form.Unmarked)
-		block, err := promtsdb.OpenBlock(nil, filepath.Join(b.root, listed.ID.String()), nil, nil)
-		require.NoError(b.t, err)
+		require.EqualValues(b.T, 1, listed.Owner)
+		require.True(b.T, listed.Form.IsExact() && listed.Form.Unmarked)
+		block, err := promtsdb.OpenBlock(nil, filepath.Join(b.Root, listed.ID.String()), nil, nil)
+		require.NoError(b.T, err)
 		defer block.Close()
-		require.Equal(b.t, block.Meta().Stats.NumSeries*samples, block.Meta().Stats.NumSamples)
+		require.Equal(b.T, block.Meta().Stats.NumSeries*shiptest.Samples, block.Meta().Stats.NumSamples)
 		q, err := promtsdb.NewBlockQuerier(block, 0, math.MaxInt64)
-		require.NoError(b.t, err)
+		require.NoError(b.T, err)
 		defer q.Close()
-		for set := q.Select(b.t.Context(), true, nil, exported.Having("__name__")...); set.Next(); {
+		for set := q.Select(b.T.Context(), true, nil, exported.Having("__name__")...); set.Next(); {
 			written := names.Restore(set.At().Labels(), listed.Form, nil)
 			shown := labels.NewBuilder(written)
 			names.Rename(shown)
-			require.Equal(b.t, shown.Labels().String(), set.At().Labels().String())
+			require.Equal(b.T, shown.Labels().String(), set.At().Labels().String())
 			got = append(got, written.String())
 		}
 	}
 	for _, ls := range series {
 		want = append(want, ls.String())
 	}
-	require.ElementsMatch(b.t, want, got)
+	require.ElementsMatch(b.T, want, got)
 }
 
 func TestFormsRestoreEveryMixOfLabels(t *testing.T) {
 	b := newFormBed(t, exported.Plain, labelMixes()...)
-	b.sync(t)
-	b.requireWritten(labelMixes()...)
+	b.Sync(t)
+	requireWritten(b, labelMixes()...)
 }
 
 func TestAFullDiskStillUploadsOneBlockPerForm(t *testing.T) {
 	b := newFormBed(t, exported.Plain, bothForms...)
-	b.shipper.cfg.CheckSpace = func(int64) error { return errors.New("disk is full") }
-	b.sync(t)
-	require.Len(t, blocksOf(t, b.root), 2)
-	b.requireWritten(bothForms...)
+	b.Shipper.Config().CheckSpace = func(int64) error { return errors.New("disk is full") }
+	b.Sync(t)
+	require.Len(t, shiptest.BlocksOf(t, b.Root), 2)
+	requireWritten(b, bothForms...)
 }
 
 func TestAWindowWaitsUntilAllItsFormsAreUploaded(t *testing.T) {
 	b := newFormBed(t, exported.Plain, bothForms...)
-	b.bucket.refuse = func(op, name string) error {
-		if op == "upload" && strings.HasSuffix(name, indexName) && b.bucket.count(metaName) > 0 {
+	b.Bucket.Refuse = func(op, name string) error {
+		if op == "upload" && strings.HasSuffix(name, layout.IndexName) && b.Bucket.Count(layout.MetaName) > 0 {
 			return io.ErrClosedPipe
 		}
 		return nil
 	}
-	_, err := b.shipper.Sync(t.Context())
+	_, err := b.Shipper.Sync(t.Context())
 	require.ErrorIs(t, err, io.ErrClosedPipe)
-	require.EqualValues(t, 1, b.shipper.Pending())
-	b.bucket.refuse = nil
-	b.sync(t)
-	b.requireWritten(bothForms...)
+	require.EqualValues(t, 1, b.Shipper.Pending())
+	b.Bucket.Refuse = nil
+	b.Sync(t)
+	requireWritten(b, bothForms...)
 }
 
 func TestNoFormIsUploadedForATenantThatWasDeletedBeforeItsRecord(t *testing.T) {
 	b := newFormBed(t, exported.Plain, bothForms...)
-	b.shipper.cfg.Confirm = func(context.Context, Source) error {
-		b.shipper.cfg.Confirm = func(context.Context, Source) error { return errors.New("the tenant was deleted") }
+	b.Shipper.Config().Confirm = func(context.Context, layout.Source) error {
+		b.Shipper.Config().Confirm = func(context.Context, layout.Source) error { return errors.New("the tenant was deleted") }
 		return nil
 	}
-	_, err := b.shipper.Sync(t.Context())
+	_, err := b.Shipper.Sync(t.Context())
 	require.ErrorContains(t, err, "the tenant was deleted")
-	require.Empty(t, blocksOf(t, b.root))
+	require.Empty(t, shiptest.BlocksOf(t, b.Root))
 }
 
 func TestAnErasureKeepsTheFormOfABlock(t *testing.T) {
 	b := newFormBed(t, exported.Plain, bothForms...)
-	b.sync(t)
-	require.Equal(t, 1, b.erase(deletionOf(1, "exported_tenant_id", "x", 0, 2*hour)).Rewritten)
-	b.requireWritten(bothForms[0], bothForms[2])
+	b.Sync(t)
+	require.Equal(t, 1, b.Erase(shiptest.DeletionOf(1, "exported_tenant_id", "x", 0, 2*shiptest.Hour)).Rewritten)
+	requireWritten(b, bothForms[0], bothForms[2])
 }
 
 func TestAnInterruptedImportUploadsEachFormOnce(t *testing.T) {
 	testkit.Long(t)
 	marked, split := newFormBed(t, exported.Marked, bothForms...), newFormBed(t, exported.Plain, bothForms...)
-	marked.sync(t)
-	split.sync(t)
-	target := importTarget
+	marked.Sync(t)
+	split.Sync(t)
+	target := shiptest.ImportTarget
 	target.BlockForms = true
-	for name, dir := range map[string]string{"Prometheus": split.sources[0].Dir, "0.5.0": marked.root, "0.6.0": split.root} {
-		b := newEraseBed(t)
-		receiver := NewImporter(*b.uploads, func(context.Context, ImportTarget) error { return nil }, time.Now)
-		blocks, err := FindImports(dir, target, nil)
+	for name, dir := range map[string]string{"Prometheus": split.Sources[0].Dir, "0.5.0": marked.Root, "0.6.0": split.Root} {
+		b := jobtest.NewEraseBed(t)
+		receiver := importer.NewImporter(*b.Uploads, func(context.Context, layout.ImportTarget) error { return nil }, time.Now)
+		blocks, err := importer.FindImports(dir, target, nil)
 		require.NoError(t, err)
 		for run := range 3 { // each run is interrupted after one upload
-			present, err := receiver.Present(t.Context(), b.list().Catalogue(), "a")
+			present, err := receiver.Present(t.Context(), b.List().Catalogue(), "a")
 			require.NoError(t, err)
 			for _, block := range blocks {
 				if block.IsIn(present) {
@@ -142,6 +146,6 @@ func TestAnInterruptedImportUploadsEachFormOnce(t *testing.T) {
 				require.ErrorIs(t, err, io.ErrClosedPipe)
 			}
 		}
-		b.requireWritten(bothForms...)
+		requireWritten(b, bothForms...)
 	}
 }

@@ -19,17 +19,11 @@ import (
 	"github.com/thanos-io/objstore"
 
 	"github.com/muster-metrics/muster/ship/bucket"
+	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
 const (
-	// identityPrefix is the prefix of the marker objects, <ULID>.txt, that identify a bucket. The
-	// first node that finds no marker creates one. Object stores have no portable create-if-absent
-	// operation, so nodes that start together may create several markers; the oldest is the
-	// bucket's ID.
-	identityPrefix = "muster/identity/"
-	markerSuffix   = ".txt"
-	markerText     = "muster recognizes its bucket by this object. Do not delete it.\n"
 	// minMarkerWait is the shortest wait for other nodes' markers, and markerWindow is the age of a
 	// marker at which that wait ends.
 	minMarkerWait, markerWindow = 100 * time.Millisecond, 3 * time.Second
@@ -69,7 +63,7 @@ type identity struct {
 	ledger   *Ledger
 	location string
 
-	resolving semaphore
+	resolving layout.Semaphore
 	confirmed atomic.Value // bucket ID as a string; empty until the marker object has been found
 	listed    atomic.Value // IDs of the markers in the last listing, as a []string
 	sinceMs   atomic.Int64 // see knownBucket
@@ -84,28 +78,19 @@ func (i *identity) id() string {
 // check returns an error unless the marker object that identifies the bucket currently exists.
 func (i *identity) check(ctx context.Context) error {
 	if id := i.id(); id != "" {
-		if found, err := hasMarker(ctx, i.bucket, id); found || err != nil {
+		if found, err := layout.HasMarker(ctx, i.bucket, id); found || err != nil {
 			return err
 		}
 	}
 	return i.resolve(ctx)
 }
 
-// hasMarker reports whether a bucket has the marker object with the given ID.
-func hasMarker(ctx context.Context, b objstore.Bucket, id string) (bool, error) {
-	found, err := b.Exists(ctx, identityPrefix+id+markerSuffix)
-	if err != nil {
-		return false, fmt.Errorf("read %s: %w", identityPrefix, err)
-	}
-	return found, nil
-}
-
 // resolve checks the bucket's ID against the ID saved on local disk, and updates the saved ID.
 func (i *identity) resolve(ctx context.Context) error {
-	if err := i.resolving.acquire(ctx); err != nil {
+	if err := i.resolving.Acquire(ctx); err != nil {
 		return err
 	}
-	defer i.resolving.release()
+	defer i.resolving.Release()
 	file := filepath.Join(filepath.Dir(i.ledger.path), identityFile)
 	text, err := os.ReadFile(file)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -168,7 +153,7 @@ func (i *identity) recognize(ctx context.Context, known knownBucket) (string, er
 		}
 		return i.findOrCreate(ctx)
 	}
-	found, err := hasMarker(ctx, i.bucket, known.ID)
+	found, err := layout.HasMarker(ctx, i.bucket, known.ID)
 	switch {
 	case err != nil:
 		return "", err
@@ -176,7 +161,7 @@ func (i *identity) recognize(ctx context.Context, known knownBucket) (string, er
 		oldest, _ := i.oldest(ctx, known.ID) // uploads can continue if listing the bucket's ID marker objects fails
 		return cmp.Or(oldest, known.ID), nil
 	case known.Location == i.location:
-		return "", fmt.Errorf("%w (no %s%s%s)", errOtherBucket, identityPrefix, known.ID, markerSuffix)
+		return "", fmt.Errorf("%w (no %s%s%s)", errOtherBucket, layout.IdentityPrefix, known.ID, layout.MarkerSuffix)
 	}
 	// The operator has configured another bucket. The upload ledger is cleared before the new
 	// bucket's ID is saved, so that a crash in between only repeats this step.
@@ -194,9 +179,9 @@ func (i *identity) checkUsed(ctx context.Context) error {
 	if i.ledger.LastUpload().IsZero() {
 		return nil
 	}
-	dirs := []string{identityPrefix, SnapshotPrefix, uploadsPrefix}
+	dirs := []string{layout.IdentityPrefix, SnapshotPrefix, layout.UploadsPrefix}
 	err := i.bucket.Iter(ctx, "", func(name string) error {
-		if _, isBlock := blockOf(name); isBlock {
+		if _, isBlock := layout.BlockOf(name); isBlock {
 			dirs = append(dirs, name)
 		}
 		return nil
@@ -206,7 +191,7 @@ func (i *identity) checkUsed(ctx context.Context) error {
 	}
 	for _, dir := range dirs {
 		used := false
-		err := eachFile(ctx, i.bucket, dir, func(string) { used = true })
+		err := layout.EachFile(ctx, i.bucket, dir, func(string) { used = true })
 		if err != nil {
 			return fmt.Errorf("list the bucket: %w", err)
 		}
@@ -225,8 +210,8 @@ func (i *identity) oldest(ctx context.Context, present string) (string, error) {
 	if present != "" {
 		ids = append(ids, present)
 	}
-	err := i.bucket.Iter(ctx, identityPrefix, func(name string) error {
-		id, isMarker := strings.CutSuffix(path.Base(name), markerSuffix)
+	err := i.bucket.Iter(ctx, layout.IdentityPrefix, func(name string) error {
+		id, isMarker := strings.CutSuffix(path.Base(name), layout.MarkerSuffix)
 		if _, err := ulid.ParseStrict(id); err == nil && isMarker {
 			ids = append(ids, id)
 		}
@@ -241,7 +226,7 @@ func (i *identity) oldest(ctx context.Context, present string) (string, error) {
 		if id == present {
 			return id, nil
 		}
-		if found, err := hasMarker(ctx, i.bucket, id); err != nil {
+		if found, err := layout.HasMarker(ctx, i.bucket, id); err != nil {
 			return "", err
 		} else if found {
 			return id, nil
@@ -255,11 +240,11 @@ func (i *identity) oldest(ctx context.Context, present string) (string, error) {
 func (i *identity) findOrCreate(ctx context.Context) (string, error) {
 	id, err := i.oldest(ctx, "")
 	if err != nil {
-		return "", fmt.Errorf("list %s: %w", identityPrefix, err)
+		return "", fmt.Errorf("list %s: %w", layout.IdentityPrefix, err)
 	}
 	if id != "" {
 		return id, nil
 	}
 	id = ulid.Make().String()
-	return id, bucket.WriteAndRead(ctx, i.bucket, identityPrefix+id+markerSuffix, markerText)
+	return id, bucket.WriteAndRead(ctx, i.bucket, layout.IdentityPrefix+id+layout.MarkerSuffix, layout.MarkerText)
 }

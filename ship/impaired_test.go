@@ -6,15 +6,16 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
 func TestAnImpairedNodeBuildsOnlyWindowsThatNoOtherOffers(t *testing.T) {
-	w := Window{Tenant: "a", MaxTime: 2}
+	w := layout.Window{Tenant: "a", MaxTime: 2}
 	j := &job{Window: w, attempt: &attempt{due: true, awaited: map[string]candidate{}}}
-	state := &sourceState{windows: map[Window]*attempt{w: j.attempt}}
-	s := &Shipper{cfg: Config{Node: "n1", BlockDuration: time.Hour}, states: map[tsdb.Key]*sourceState{w.key(): state}}
-	others := []candidate{{node: "n2", window: Window{Tenant: "a", MaxTime: 1}}} // a shorter window ranks lower
+	state := &sourceState{windows: map[layout.Window]*attempt{w: j.attempt}}
+	s := &Shipper{cfg: Config{Node: "n1", BlockDuration: time.Hour}, states: map[tsdb.Key]*sourceState{w.Key(): state}}
+	others := []candidate{{node: "n2", window: layout.Window{Tenant: "a", MaxTime: 1}}} // a shorter window ranks lower
 	require.True(t, s.isBuilder(j, others))
 	require.Len(t, s.Offer().Windows, 1)
 
@@ -24,5 +25,5 @@ func TestAnImpairedNodeBuildsOnlyWindowsThatNoOtherOffers(t *testing.T) {
 	require.Empty(t, s.Offer().Windows)
 
 	state.building = w
-	require.Equal(t, []Window{w}, s.Offer().Building)
+	require.Equal(t, []layout.Window{w}, s.Offer().Building)
 }

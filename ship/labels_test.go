@@ -1,4 +1,4 @@
-package ship
+package ship_test
 
 import (
 	"errors"
@@ -15,13 +15,15 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/muster-metrics/muster/scripts/testkit"
+	"github.com/muster-metrics/muster/ship/layout"
+	"github.com/muster-metrics/muster/ship/shiptest"
 )
 
-// own writes a block with the given series. The i-th series has the values 1000*i, 1000*i+1, and so
+// WriteOwn writes a block with the given series. The i-th series has the values 1000*i, 1000*i+1, and so
 // on.
-func own(tb testing.TB, dir string, all ...labels.Labels) ulid.ULID {
+func WriteOwn(tb testing.TB, dir string, all ...labels.Labels) ulid.ULID {
 	tb.Helper()
-	return writeSeries(tb, dir, 0, all, func(i, j int) float64 { return float64(1000*i + j) })
+	return shiptest.WriteSeries(tb, dir, 0, all, func(i, j int) float64 { return float64(1000*i + j) })
 }
 
 // opened reads a block like a Store Gateway, ignoring external labels. It returns the series in
@@ -29,11 +31,11 @@ func own(tb testing.TB, dir string, all ...labels.Labels) ulid.ULID {
 func opened(tb testing.TB, dir string) (all []string) {
 	tb.Helper()
 	block, err := promtsdb.OpenBlock(nil, dir, nil, nil)
-	must(tb, err)
-	defer func() { must(tb, block.Close()) }()
+	shiptest.Must(tb, err)
+	defer func() { shiptest.Must(tb, block.Close()) }()
 	q, err := promtsdb.NewBlockQuerier(block, block.MinTime(), block.MaxTime())
-	must(tb, err)
-	defer func() { must(tb, q.Close()) }()
+	shiptest.Must(tb, err)
+	defer func() { shiptest.Must(tb, q.Close()) }()
 	set := q.Select(tb.Context(), false, nil, labels.MustNewMatcher(labels.MatchNotEqual, "__name__", ""))
 	last := labels.EmptyLabels()
 	for set.Next() {
@@ -50,10 +52,10 @@ func opened(tb testing.TB, dir string) (all []string) {
 				first = v
 			}
 		}
-		must(tb, it.Err())
+		shiptest.Must(tb, it.Err())
 		all = append(all, fmt.Sprintf("%s %g %d", ls, first, n))
 	}
-	must(tb, set.Err())
+	shiptest.Must(tb, set.Err())
 	return all
 }
 
@@ -65,9 +67,9 @@ func wantLines(t *testing.T, got []string, want ...string) {
 }
 
 func TestLabelsOfTheTenantAreRenamedInTheBucket(t *testing.T) {
-	b := newBed(t, "shop")
-	dir := b.sources[0].Dir
-	id := own(t, dir,
+	b := shiptest.NewBed(t, "shop")
+	dir := b.Sources[0].Dir
+	id := WriteOwn(t, dir,
 		labels.FromStrings("__name__", "orders", "tenant_id", "acme"),
 		labels.FromStrings("__name__", "orders", "tenant_id", "globex"),
 		labels.FromStrings("__name__", "orders", "exported_tenant_id", "hub", "tenant_id", "initech"),
@@ -75,10 +77,10 @@ func TestLabelsOfTheTenantAreRenamedInTheBucket(t *testing.T) {
 		labels.FromStrings("__name__", "orders", "job", "j"),
 		labels.FromStrings("__name__", "zero"))
 	before := opened(t, filepath.Join(dir, id.String()))
-	if n := b.sync(t); n != 1 || !b.safe(0, id) {
+	if n := b.Sync(t); n != 1 || !b.IsShipped(0, id) {
 		t.Fatalf("uploaded %d blocks", n)
 	}
-	wantLines(t, opened(t, onlyBlock(t, b.root)),
+	wantLines(t, opened(t, shiptest.OnlyBlock(t, b.Root)),
 		`{__name__="orders", exported_exported_tenant_id="initech", exported_tenant_id="hub"} 2000 240`,
 		`{__name__="orders", exported_receive_replica="west", zone="z"} 3000 240`,
 		`{__name__="orders", exported_tenant_id="acme"} 0 240`,
@@ -87,8 +89,8 @@ func TestLabelsOfTheTenantAreRenamedInTheBucket(t *testing.T) {
 		`{__name__="zero"} 5000 240`)
 	wantLines(t, opened(t, filepath.Join(dir, id.String())), before...)
 	onlyBlocks(t, dir)
-	b.restart(t)
-	if n := b.sync(t); n != 0 {
+	b.Restart(t)
+	if n := b.Sync(t); n != 0 {
 		t.Error("shipped again")
 	}
 }
@@ -97,7 +99,7 @@ func TestLabelsOfTheTenantAreRenamedInTheBucket(t *testing.T) {
 func onlyBlocks(t *testing.T, dir string) {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
-	must(t, err)
+	shiptest.Must(t, err)
 	for _, e := range entries {
 		if _, err := ulid.ParseStrict(e.Name()); err != nil {
 			t.Errorf("left behind: %s", e.Name())
@@ -108,14 +110,14 @@ func onlyBlocks(t *testing.T, dir string) {
 // Series that have equal labels after renaming are merged, because an index cannot contain a label
 // set twice.
 func TestOneSeriesUnderTwoNames(t *testing.T) {
-	b := newBed(t, "shop")
-	own(t, b.sources[0].Dir,
+	b := shiptest.NewBed(t, "shop")
+	WriteOwn(t, b.Sources[0].Dir,
 		labels.FromStrings("__name__", "m", "tenant_id", "x"),
 		labels.FromStrings("__name__", "m", "exported_tenant_id", "x"),
 		labels.FromStrings("__name__", "n", "exported_tenant_id", "1", "tenant_id", "2"),
 		labels.FromStrings("__name__", "n", "exported_exported_tenant_id", "2", "tenant_id", "1"))
-	b.sync(t)
-	all := opened(t, onlyBlock(t, b.root))
+	b.Sync(t)
+	all := opened(t, shiptest.OnlyBlock(t, b.Root))
 	if len(all) != 2 || !strings.HasPrefix(all[0], `{__name__="m", exported_tenant_id="x"} `) || !strings.HasSuffix(all[1], " 240") {
 		t.Errorf("%q", all)
 	}
@@ -145,10 +147,10 @@ func TestEveryMixOfLabels(t *testing.T) {
 		}
 		want[labels.FromMap(set).String()] = true
 	}
-	b := newBed(t, "shop")
-	own(t, b.sources[0].Dir, all...)
-	b.sync(t)
-	got := opened(t, onlyBlock(t, b.root))
+	b := shiptest.NewBed(t, "shop")
+	WriteOwn(t, b.Sources[0].Dir, all...)
+	b.Sync(t)
+	got := opened(t, shiptest.OnlyBlock(t, b.Root))
 	if len(got) != len(want) || len(got) != len(all) {
 		t.Errorf("%d series of %d, want %d", len(got), len(all), len(want))
 	}
@@ -162,17 +164,17 @@ func TestEveryMixOfLabels(t *testing.T) {
 // A crash of an older release leaves a relabeled copy behind, and the original block may be archived or removed before
 // the next scan.
 func TestCopiesThatACrashLeftAreRemoved(t *testing.T) {
-	b := newBed(t, "a")
-	src := b.sources[0]
-	id := writeBlock(t, src.Dir, 0, 1)
+	b := shiptest.NewBed(t, "a")
+	src := b.Sources[0]
+	id := shiptest.WriteBlock(t, src.Dir, 0, 1)
 	archiveBlock(t, src, id)
 	gone := ulid.MustNew(1, nil).String()
 	var left []string
 	for _, copied := range []string{filepath.Join(src.Dir, id.String()), filepath.Join(archiveOf(src), gone+".0.7200000")} {
 		left = append(left, copied+".tmp-for-upload")
-		must(t, os.MkdirAll(filepath.Join(left[len(left)-1], chunksName), 0o700))
+		shiptest.Must(t, os.MkdirAll(filepath.Join(left[len(left)-1], layout.ChunksName), 0o700))
 	}
-	b.sync(t)
+	b.Sync(t)
 	for _, dir := range left {
 		if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("%s is left (%v)", filepath.Base(dir), err)

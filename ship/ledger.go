@@ -19,6 +19,7 @@ import (
 	"github.com/oklog/ulid/v2"
 
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
@@ -243,7 +244,7 @@ func (l *Ledger) keepInMemory(e Entry) {
 }
 
 // markShipped records that the bucket has all samples of a block, unless a part outside the window is waiting.
-func (l *Ledger) markShipped(w Window, id ulid.ULID, now time.Time) error {
+func (l *Ledger) markShipped(w layout.Window, id ulid.ULID, now time.Time) error {
 	l.writing.Lock()
 	defer l.writing.Unlock()
 	e, _ := l.entry(w.Tenant, w.Incarnation, id)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/oklog/ulid/v2"
+	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
@@ -18,8 +19,8 @@ import (
 func openLedger(t *testing.T, dir string) *Ledger {
 	t.Helper()
 	l, err := OpenLedger(dir)
-	must(t, err)
-	t.Cleanup(func() { must(t, l.Close()) })
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, l.Close()) })
 	return l
 }
 
@@ -32,10 +33,10 @@ func TestLedgerRemembers(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "ledger")
 	l := openLedger(t, dir)
 	e := entry("a", 1)
-	must(t, l.Record(e))
-	must(t, l.Record(e)) // recording a block twice has no further effect
-	must(t, l.Close())
-	must(t, l.Close())
+	require.NoError(t, l.Record(e))
+	require.NoError(t, l.Record(e)) // recording a block twice has no further effect
+	require.NoError(t, l.Close())
+	require.NoError(t, l.Close())
 	if err := l.Record(entry("a", 2)); err == nil {
 		t.Error("a closed ledger records")
 	}
@@ -48,7 +49,7 @@ func TestLedgerRemembers(t *testing.T) {
 	}
 	for p, perm := range map[string]os.FileMode{dir: 0o700, filepath.Join(dir, ledgerFile): 0o600} {
 		st, err := os.Stat(p)
-		must(t, err)
+		require.NoError(t, err)
 		if st.Mode().Perm() != perm {
 			t.Errorf("%s: %v", p, st.Mode())
 		}
@@ -62,25 +63,25 @@ func TestLedgerCutOffAtEveryByte(t *testing.T) {
 	dir := t.TempDir()
 	l := openLedger(t, dir)
 	for i := range 2 {
-		must(t, l.Record(entry("a", i)))
+		require.NoError(t, l.Record(entry("a", i)))
 	}
-	must(t, l.Close())
+	require.NoError(t, l.Close())
 	whole, err := os.ReadFile(filepath.Join(dir, ledgerFile))
-	must(t, err)
+	require.NoError(t, err)
 	for n := range len(whole) + 1 {
-		must(t, os.WriteFile(filepath.Join(dir, ledgerFile), whole[:n], 0o600))
+		require.NoError(t, os.WriteFile(filepath.Join(dir, ledgerFile), whole[:n], 0o600))
 		l := openLedger(t, dir)
 		want := bytes.Count(whole[:n], []byte{'\n'})
 		if l.Len() != want {
 			t.Fatalf("cut at %d: %d blocks, want %d", n, l.Len(), want)
 		}
-		must(t, l.Record(entry("b", 7)))
-		must(t, l.Close())
+		require.NoError(t, l.Record(entry("b", 7)))
+		require.NoError(t, l.Close())
 		l = openLedger(t, dir)
 		if l.Len() != want+1 || l.dropped != 0 {
 			t.Fatalf("cut at %d, recorded: %d blocks, %d unreadable", n, l.Len(), l.dropped)
 		}
-		must(t, l.Close())
+		require.NoError(t, l.Close())
 	}
 }
 
@@ -91,15 +92,15 @@ func TestLedgerWithADamagedByte(t *testing.T) {
 	dir := t.TempDir()
 	l := openLedger(t, dir)
 	for i := range 2 {
-		must(t, l.Record(entry("a", i)))
+		require.NoError(t, l.Record(entry("a", i)))
 	}
-	must(t, l.Close())
+	require.NoError(t, l.Close())
 	whole, err := os.ReadFile(filepath.Join(dir, ledgerFile))
-	must(t, err)
+	require.NoError(t, err)
 	for n := range whole {
 		bad := bytes.Clone(whole)
 		bad[n] ^= 0x11
-		must(t, os.WriteFile(filepath.Join(dir, ledgerFile), bad, 0o600))
+		require.NoError(t, os.WriteFile(filepath.Join(dir, ledgerFile), bad, 0o600))
 		l := openLedger(t, dir)
 		for _, e := range l.entries {
 			if !reflect.DeepEqual(e, entry("a", 0)) && !reflect.DeepEqual(e, entry("a", 1)) {
@@ -109,7 +110,7 @@ func TestLedgerWithADamagedByte(t *testing.T) {
 		if l.Len() == 2 {
 			t.Fatalf("byte %d damaged: not noticed", n)
 		}
-		must(t, l.Close())
+		require.NoError(t, l.Close())
 	}
 }
 
@@ -118,35 +119,17 @@ func TestLedgerForgetsAndShrinks(t *testing.T) {
 	l := openLedger(t, dir)
 	l.lines = 2 * compactLines // simulate a ledger file in which most lines refer to deleted blocks
 	for i := range 4 {
-		must(t, l.Record(entry("a", i)))
+		require.NoError(t, l.Record(entry("a", i)))
 	}
-	must(t, l.Forget(func(e Entry) bool { return e.Block.Time() > 0 }))
+	require.NoError(t, l.Forget(func(e Entry) bool { return e.Block.Time() > 0 }))
 	if l.Len() != 1 || l.lines != 1 {
 		t.Fatalf("%d blocks, %d lines", l.Len(), l.lines)
 	}
-	must(t, l.Record(entry("a", 9))) // the rewritten file accepts appends
-	must(t, l.Close())
+	require.NoError(t, l.Record(entry("a", 9))) // the rewritten file accepts appends
+	require.NoError(t, l.Close())
 	l = openLedger(t, dir)
 	if !l.Safe("a", 3, entry("a", 0).Block) || !l.Safe("a", 3, entry("a", 9).Block) || l.Len() != 2 {
 		t.Error("not what was left")
-	}
-}
-
-func TestShipperForgetsDeletedBlocks(t *testing.T) {
-	b := newBed(t, "a", "b")
-	kept, gone := writeBlock(t, b.sources[0].Dir, 0, 2), writeBlock(t, b.sources[0].Dir, 2*hour, 2)
-	other := writeBlock(t, b.sources[1].Dir, 0, 2)
-	b.sync(t)
-	must(t, os.RemoveAll(filepath.Join(b.sources[0].Dir, gone.String())))
-	all := b.sources
-	b.sources = all[:1] // the shipper temporarily does not see tenant b
-	b.sync(t)
-	b.sources = all
-	if !b.safe(0, kept) || b.safe(0, gone) || !b.safe(1, other) {
-		t.Error("forgot the wrong one")
-	}
-	if n := b.sync(t); n != 0 {
-		t.Errorf("shipped %d blocks again", n)
 	}
 }
 
@@ -154,13 +137,13 @@ func TestShipperForgetsDeletedBlocks(t *testing.T) {
 // disk.
 func TestReadingTheLedgerDoesNotWaitForTheDisk(t *testing.T) {
 	l := openLedger(t, t.TempDir())
-	must(t, l.Record(entry("a", 1)))
+	require.NoError(t, l.Record(entry("a", 1)))
 	read, write, err := os.Pipe()
-	must(t, err)
+	require.NoError(t, err)
 	file := l.file
 	l.file = write // a pipe buffers 64 KiB, after which writes block
 	_, err = write.Write(make([]byte, 64<<10))
-	must(t, err)
+	require.NoError(t, err)
 	recorded := make(chan error)
 	go func() { recorded <- l.Record(entry("a", 2)) }()
 	for l.writing.TryLock() { // wait until Record holds the lock
@@ -172,6 +155,6 @@ func TestReadingTheLedgerDoesNotWaitForTheDisk(t *testing.T) {
 	}
 	go func() { _, _ = io.Copy(io.Discard, read) }()
 	<-recorded // ignore the error: a pipe cannot be fsynced
-	must(t, write.Close())
+	require.NoError(t, write.Close())
 	l.file = file
 }

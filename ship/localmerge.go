@@ -7,16 +7,17 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
+	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
 // InheritUploads implements tsdb.Config.InheritUploads. No scan lists blocks meanwhile, because it would forget the
 // output's entry, or apply a loss only to the inputs.
 func (s *Shipper) InheritUploads(ctx context.Context, key tsdb.Key, inputs []ulid.ULID, output ulid.ULID, install func() error) error {
-	if err := s.listing.acquire(ctx); err != nil {
+	if err := s.listing.Acquire(ctx); err != nil {
 		return err
 	}
-	defer s.listing.release()
+	defer s.listing.Release()
 	var appliedMs int64
 	if c := s.applied.Load(); c != nil {
 		appliedMs = c.ListedMs
@@ -58,7 +59,7 @@ var errInputReplaced = errors.New("a block was replaced during the build")
 
 // wasReplaced reports whether an unreadable input's node no longer has it, but has a block that may be its
 // replacement.
-func (s *Shipper) wasReplaced(ctx context.Context, w Window, bad input) bool {
+func (s *Shipper) wasReplaced(ctx context.Context, w layout.Window, bad input) bool {
 	var now Holding
 	if bad.node == s.cfg.Node {
 		now = s.Holding(w)

@@ -1,4 +1,4 @@
-package ship
+package ship_test
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 	"github.com/thanos-io/objstore"
 
 	"github.com/muster-metrics/muster/scripts/testkit"
+	"github.com/muster-metrics/muster/ship/shiptest"
 )
 
 // A node that finds a marker has only timed reads, which may be much faster than writes.
@@ -22,7 +23,7 @@ func TestANodeThatFindsAMarkerWaitsForAnOlderOne(t *testing.T) {
 		objects, ids := objstore.NewInMemBucket(), make([]string, 3)
 		var wg sync.WaitGroup
 		for i, n := range []struct{ start, upload time.Duration }{{0, 2000 * ms}, {ms, 800 * ms}, {900 * ms, 800 * ms}} {
-			m := newBed(t).monitor(t, &recorder{Bucket: objects, refuse: func(op, _ string) error {
+			m := shiptest.NewBed(t).Monitor(t, &shiptest.RecordingBucket{Bucket: objects, Refuse: func(op, _ string) error {
 				time.Sleep(50 * ms)
 				if op == "upload" {
 					time.Sleep(n.upload)
@@ -31,7 +32,7 @@ func TestANodeThatFindsAMarkerWaitsForAnOlderOne(t *testing.T) {
 			}})
 			wg.Go(func() {
 				time.Sleep(n.start)
-				assert.NoError(t, m.checkIdentity(t.Context()))
+				assert.NoError(t, m.CheckIdentity(t.Context()))
 				ids[i] = m.ID()
 			})
 		}
@@ -42,45 +43,45 @@ func TestANodeThatFindsAMarkerWaitsForAnOlderOne(t *testing.T) {
 
 func TestABucketThatIsUnmountedDuringTheWaitStaysInDoubt(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
-		b := newBed(t, "a")
-		b.upload(t, 0, 0, 1) // as an older release, which saved no ID
-		m, probed := b.monitor(t, folderAt(t, b.root)), make(chan error)
+		b := shiptest.NewBed(t, "a")
+		b.Upload(t, 0, 0, 1) // as an older release, which saved no ID
+		m, probed := b.Monitor(t, folderAt(t, b.Root)), make(chan error)
 		go func() { probed <- m.Probe(t.Context()) }()
 		time.Sleep(50 * time.Millisecond)
-		b.unmount(t)
+		unmount(b, t)
 		assert.Error(t, <-probed)
-		assert.True(t, b.ledger.Doubted(), "retention must keep the local blocks")
+		assert.True(t, b.Ledger.Doubted(), "retention must keep the local blocks")
 	})
 }
 
 func TestANodeThatStopsDuringTheWaitRefusesAnEmptyMountPoint(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
-		b := newBed(t, "a")
-		require.NoError(t, os.MkdirAll(b.root, 0o700))
+		b := shiptest.NewBed(t, "a")
+		require.NoError(t, os.MkdirAll(b.Root, 0o700))
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		defer cancel()
-		_ = b.monitor(t, folderAt(t, b.root)).Probe(ctx)
-		b.unmount(t)
-		b.monitor(t, folderAt(t, b.root))
-		id := writeBlock(t, b.sources[0].Dir, 0, 1)
-		_, err := b.shipper.Sync(t.Context())
+		_ = b.Monitor(t, folderAt(t, b.Root)).Probe(ctx)
+		unmount(b, t)
+		b.Monitor(t, folderAt(t, b.Root))
+		id := shiptest.WriteBlock(t, b.Sources[0].Dir, 0, 1)
+		_, err := b.Shipper.Sync(t.Context())
 		assert.Error(t, err)
-		assert.False(t, b.safe(0, id), "mounting the bucket hides the upload")
+		assert.False(t, b.IsShipped(0, id), "mounting the bucket hides the upload")
 	})
 }
 
 func TestAChangeOfBucketSurvivesAStopDuringTheWait(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
-		b, other := newBed(t, "a"), t.TempDir()
-		b.monitor(t, folderAt(t, b.root))
-		b.upload(t, 0, 0, 1)
+		b, other := shiptest.NewBed(t, "a"), t.TempDir()
+		b.Monitor(t, folderAt(t, b.Root))
+		b.Upload(t, 0, 0, 1)
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		defer cancel()
-		require.Error(t, b.monitor(t, folderAt(t, other)).Probe(ctx))
-		require.True(t, b.ledger.Doubted())
-		require.NoError(t, b.monitor(t, folderAt(t, other)).Probe(t.Context()))
-		b.sync(t)
-		require.Equal(t, samples, samplesIn(t, other))
+		require.Error(t, b.Monitor(t, folderAt(t, other)).Probe(ctx))
+		require.True(t, b.Ledger.Doubted())
+		require.NoError(t, b.Monitor(t, folderAt(t, other)).Probe(t.Context()))
+		b.Sync(t)
+		require.Equal(t, shiptest.Samples, shiptest.SamplesIn(t, other))
 	})
 }
 
@@ -96,10 +97,10 @@ func TestNodesAgreeAtOnceIfTheOldestMarkerArrivesLast(t *testing.T) {
 				objects, ids := objstore.NewInMemBucket(), make([]string, len(nodes))
 				var wg sync.WaitGroup
 				for i, n := range nodes {
-					m := newBed(t).monitor(t, &recorder{Bucket: objects, refuse: func(string, string) error { time.Sleep(n.upload); return nil }})
+					m := shiptest.NewBed(t).Monitor(t, &shiptest.RecordingBucket{Bucket: objects, Refuse: func(string, string) error { time.Sleep(n.upload); return nil }})
 					wg.Go(func() {
 						time.Sleep(n.start)
-						assert.NoError(t, m.checkIdentity(t.Context()))
+						assert.NoError(t, m.CheckIdentity(t.Context()))
 						ids[i] = m.ID()
 					})
 				}

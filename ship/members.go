@@ -8,8 +8,6 @@ import (
 	"io"
 	"io/fs"
 	"math"
-	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -17,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/exported"
@@ -26,36 +25,23 @@ import (
 // the responses by node name. A member that did not respond has the zero value.
 type Members interface {
 	Offers(ctx context.Context) map[string]Offer
-	Holdings(ctx context.Context, w Window) map[string]Holding
+	Holdings(ctx context.Context, w layout.Window) map[string]Holding
 	// CanOutvote reports whether the given members alone can have acknowledged a sample of the window, so
 	// that the other members may only have a value that was refused. It sends no request.
-	CanOutvote(w Window, absent []string) bool
+	CanOutvote(w layout.Window, absent []string) bool
 	// Quorum returns the highest write quorum of the window's samples. It sends no request.
-	Quorum(w Window) int
+	Quorum(w layout.Window) int
 	// OpenBlock returns a stream that ends when ctx is canceled.
 	OpenBlock(ctx context.Context, node string, key tsdb.Key, id ulid.ULID, exactNames bool) (storage.ChunkSeriesSet, error)
 	MarkShipped(ctx context.Context, node string, n Notice) error
 }
 
-// Window is a tenant's time range [MinTime, MaxTime) in Unix milliseconds. Both ends are multiples of
-// the block duration of the node that created it.
-type Window struct {
-	Tenant      string `json:"tenant"`
-	Incarnation uint64 `json:"incarnation"`
-	MinTime     int64  `json:"min_time"`
-	MaxTime     int64  `json:"max_time"`
-}
-
-func (w Window) key() tsdb.Key { return tsdb.Key{Tenant: w.Tenant, Incarnation: w.Incarnation} }
-
-func (w Window) overlaps(mint, maxt int64) bool { return w.MinTime < maxt && mint < w.MaxTime }
-
 // Offer lists the windows that a node is ready to build.
 type Offer struct {
-	Bucket  string   `json:"bucket"` // ID of the node's bucket
-	Windows []Window `json:"windows"`
+	Bucket  string          `json:"bucket"` // ID of the node's bucket
+	Windows []layout.Window `json:"windows"`
 	// Building lists the offered windows that the node has begun to build. Releases up to 0.5.0 omit it.
-	Building []Window `json:"building,omitempty"`
+	Building []layout.Window `json:"building,omitempty"`
 	// Progress increases while the node merges or uploads any block.
 	Progress uint64 `json:"progress"`
 }
@@ -92,9 +78,9 @@ type HeldBlock struct {
 
 // Notice reports to a node that the bucket has all samples of some of its blocks within a window.
 type Notice struct {
-	Window Window      `json:"window"`
-	Bucket string      `json:"bucket"`
-	Blocks []ulid.ULID `json:"blocks"`
+	Window layout.Window `json:"window"`
+	Bucket string        `json:"bucket"`
+	Blocks []ulid.ULID   `json:"blocks"`
 	// Partial holds the blocks that extend beyond the window.
 	Partial []ulid.ULID `json:"partial,omitempty"`
 }
@@ -132,21 +118,21 @@ func (s *Shipper) Offer() Offer {
 // Holding returns this node's blocks that overlap the window. A block counts as shipped if no part of it waits
 // within the window. The largest blocks come first. Unreadable blocks are omitted, because the scan
 // reports them.
-func (s *Shipper) Holding(w Window) Holding {
-	out := Holding{Bucket: s.bucketID(), Uncut: s.cfg.AwaitsCut != nil && s.cfg.AwaitsCut(w.key(), w.MaxTime-1)}
-	src, found := s.source(w.key())
+func (s *Shipper) Holding(w layout.Window) Holding {
+	out := Holding{Bucket: s.bucketID(), Uncut: s.cfg.AwaitsCut != nil && s.cfg.AwaitsCut(w.Key(), w.MaxTime-1)}
+	src, found := s.source(w.Key())
 	if !found {
 		return out
 	}
 	// Read this flag before the ledger: a builder clears it after it has notified all members.
 	s.statesMu.Lock()
-	if state := s.states[w.key()]; state != nil {
-		out.Building = state.building.overlaps(w.MinTime, w.MaxTime) && state.building != Window{}
+	if state := s.states[w.Key()]; state != nil {
+		out.Building = state.building.Overlaps(w.MinTime, w.MaxTime) && state.building != layout.Window{}
 	}
 	s.statesMu.Unlock()
 	s.installing.RLock()
 	defer s.installing.RUnlock()
-	blocks := src.blocksIn(w)
+	blocks := src.BlocksIn(w)
 	slices.SortStableFunc(blocks, func(a, b blockdir.Block) int { return cmp.Compare(b.Stats.NumSamples, a.Stats.NumSamples) })
 	listed := map[bool]int{}
 	for _, b := range blocks {
@@ -163,7 +149,7 @@ func (s *Shipper) Holding(w Window) Holding {
 		listed[shipped]++
 		lost := waits && !e.isFirstUpload()
 		alsoIn := s.cfg.Ledger.alsoIn(b.ULID, out.Bucket)
-		held := HeldBlock{b.ULID, b.Stats.NumSamples, chunkBytes(b), shipped, blockdir.Fetched.Is(b.BlockMeta), lost, !w.contains(partOf(b)), alsoIn, blockdir.Originals(b.BlockMeta)}
+		held := HeldBlock{b.ULID, b.Stats.NumSamples, layout.ChunkBytes(b), shipped, blockdir.Fetched.Is(b.BlockMeta), lost, !w.Contains(layout.PartOf(b)), alsoIn, blockdir.Originals(b.BlockMeta)}
 		if held.Longer && !shipped {
 			out.Partial = append(out.Partial, held)
 		} else {
@@ -173,34 +159,14 @@ func (s *Shipper) Holding(w Window) Holding {
 	return out
 }
 
-// blocksIn returns the readable blocks that overlap a window.
-func (s Source) blocksIn(w Window) (blocks []blockdir.Block) {
-	for _, dir := range s.dirs() {
-		more, _ := tsdb.BlocksWithin(dir, w.MinTime, w.MaxTime-1)
-		blocks = append(blocks, more...)
-	}
-	return blocks
-}
-
 // HasShipped reports whether any shipped or partly shipped block of a tenant overlaps [mint, maxt].
 func (s *Shipper) HasShipped(key tsdb.Key, mint, maxt int64) bool {
-	w := Window{key.Tenant, key.Incarnation, mint, min(maxt, math.MaxInt64-1) + 1}
+	w := layout.Window{Tenant: key.Tenant, Incarnation: key.Incarnation, MinTime: mint, MaxTime: min(maxt, math.MaxInt64-1) + 1}
 	h := s.Holding(w)
 	return slices.ContainsFunc(slices.Concat(h.Blocks, h.Partial), func(b HeldBlock) bool {
 		e, _ := s.cfg.Ledger.entry(key.Tenant, key.Incarnation, b.ID)
 		return b.Shipped || e.isFirstUpload()
 	})
-}
-
-// chunkBytes returns the size of a block's readable chunk files.
-func chunkBytes(b blockdir.Block) (n int64) {
-	entries, _ := os.ReadDir(filepath.Join(b.Dir, chunksName))
-	for _, e := range entries {
-		if info, err := e.Info(); err == nil {
-			n += info.Size()
-		}
-	}
-	return n
 }
 
 // OpenBlock verifies a local block and returns its series. A label that collides with an external
@@ -230,7 +196,7 @@ func (b openBlock) Close() error { return b.files.Close() }
 
 // open verifies and opens a local block. The TSDB may move the block into its archive directory once,
 // at any time, so a failure is retried unless the block is damaged.
-func (s *Shipper) open(ctx context.Context, src Source, id ulid.ULID) (openBlock, error) {
+func (s *Shipper) open(ctx context.Context, src layout.Source, id ulid.ULID) (openBlock, error) {
 	b, err := s.openOnce(ctx, src, id)
 	if err != nil && !errors.Is(err, blockdir.ErrDamaged) {
 		return s.openOnce(ctx, src, id)
@@ -238,11 +204,11 @@ func (s *Shipper) open(ctx context.Context, src Source, id ulid.ULID) (openBlock
 	return b, err
 }
 
-func (s *Shipper) openOnce(ctx context.Context, src Source, id ulid.ULID) (b openBlock, err error) {
+func (s *Shipper) openOnce(ctx context.Context, src layout.Source, id ulid.ULID) (b openBlock, err error) {
 	if err := s.check(ctx, src, id); err != nil {
 		return b, err
 	}
-	for _, dir := range src.dirs() {
+	for _, dir := range src.Dirs() {
 		found, _ := tsdb.SelectBlocks(dir, func(other ulid.ULID) bool { return other == id })
 		if len(found) == 0 {
 			continue
@@ -270,18 +236,18 @@ func (s *Shipper) MarkShipped(n Notice) error {
 	}
 	s.statesMu.Lock()
 	defer s.statesMu.Unlock()
-	if state := s.states[n.Window.key()]; state != nil {
+	if state := s.states[n.Window.Key()]; state != nil {
 		s.updateWindows(state)
 	}
 	return nil
 }
 
 func (s *Shipper) markPartsShipped(n Notice) error {
-	src, found := s.source(n.Window.key())
+	src, found := s.source(n.Window.Key())
 	if !found || len(n.Partial) == 0 {
 		return nil
 	}
-	for _, b := range src.blocksIn(n.Window) {
+	for _, b := range src.BlocksIn(n.Window) {
 		_, recorded := s.cfg.Ledger.entry(src.Tenant, src.Incarnation, b.ULID)
 		if !slices.Contains(n.Partial, b.ULID) || (!recorded && s.shippedBySources(src, b)) {
 			continue
@@ -306,7 +272,7 @@ func (s *Shipper) bucketID() string {
 }
 
 // source returns the directories of a tenant, which may be newer than the last scan.
-func (s *Shipper) source(key tsdb.Key) (Source, bool) {
+func (s *Shipper) source(key tsdb.Key) (layout.Source, bool) {
 	s.statesMu.Lock()
 	state, known := s.states[key]
 	if known {
@@ -315,9 +281,9 @@ func (s *Shipper) source(key tsdb.Key) (Source, bool) {
 	}
 	s.statesMu.Unlock()
 	for _, src := range s.cfg.Sources() {
-		if src.key() == key {
+		if src.Key() == key {
 			return src, true
 		}
 	}
-	return Source{}, false
+	return layout.Source{}, false
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/thanos-io/objstore"
 
 	"github.com/muster-metrics/muster/ship/bucket"
+	"github.com/muster-metrics/muster/ship/layout"
 )
 
 // SnapshotPrefix is the bucket prefix for backups of the control state. Thanos ignores everything
@@ -32,7 +33,7 @@ type MonitoredBucket struct {
 	*bucket.Timed
 	probe    string    // prefix of the names for test writes
 	identity *identity // verifies the bucket's ID; nil until a Shipper uses the bucket
-	probing  semaphore
+	probing  layout.Semaphore
 	tested   bucket.TestObject // guarded by probing
 
 	mu         sync.Mutex
@@ -45,7 +46,7 @@ type MonitoredBucket struct {
 
 // Monitor wraps a bucket. probe is the prefix of the names of this node's test writes.
 func Monitor(bkt objstore.Bucket, probe string) *MonitoredBucket {
-	b := &MonitoredBucket{probe: probe, probing: newSemaphore()}
+	b := &MonitoredBucket{probe: probe, probing: layout.NewSemaphore()}
 	b.Timed = bucket.NewTimed(bkt, b.noteCall)
 	return b
 }
@@ -62,7 +63,7 @@ func (b *MonitoredBucket) Unmonitored() *bucket.Timed {
 // must be called before the bucket is used.
 func (b *MonitoredBucket) bind(l *Ledger) {
 	l.doubted.Store(true)
-	b.identity = &identity{bucket: b.Timed, ledger: l, location: b.Location, resolving: newSemaphore()}
+	b.identity = &identity{bucket: b.Timed, ledger: l, location: b.Location, resolving: layout.NewSemaphore()}
 }
 
 // ID returns the ID that all nodes with this bucket share, or "" if it is not known.
@@ -152,10 +153,10 @@ func (b *MonitoredBucket) Run(ctx context.Context, failed func(error)) {
 // Probe checks the bucket's identity, writes an object, reads it back and deletes it. If deletions
 // are forbidden, one object remains for each start of the node.
 func (b *MonitoredBucket) Probe(ctx context.Context) error {
-	if err := b.probing.acquire(ctx); err != nil {
+	if err := b.probing.Acquire(ctx); err != nil {
 		return err
 	}
-	defer b.probing.release()
+	defer b.probing.Release()
 	b.mu.Lock()
 	b.probeBegan = time.Now()
 	b.mu.Unlock()
@@ -182,9 +183,9 @@ func (b *MonitoredBucket) testWrite(ctx context.Context) error {
 	})
 }
 
-// checkIdentity returns an error unless the bucket is currently the same bucket to which this node
+// CheckIdentity returns an error unless the bucket is currently the same bucket to which this node
 // uploaded its earlier blocks.
-func (b *MonitoredBucket) checkIdentity(ctx context.Context) error {
+func (b *MonitoredBucket) CheckIdentity(ctx context.Context) error {
 	if b.identity == nil {
 		return nil
 	}
@@ -198,7 +199,7 @@ func (b *MonitoredBucket) admit(ctx context.Context) error {
 	if b.ID() != "" {
 		return nil
 	}
-	return b.checkIdentity(ctx)
+	return b.CheckIdentity(ctx)
 }
 
 // Upload implements objstore.Bucket.
@@ -227,7 +228,7 @@ func (b *MonitoredBucket) Iter(ctx context.Context, dir string, f func(string) e
 
 // IterWithAttributes implements objstore.Bucket.
 func (b *MonitoredBucket) IterWithAttributes(ctx context.Context, dir string, f func(objstore.IterObjectAttributes) error, opts ...objstore.IterOption) error {
-	if err := b.checkIdentity(ctx); err != nil {
+	if err := b.CheckIdentity(ctx); err != nil {
 		return err
 	}
 	return b.Timed.IterWithAttributes(ctx, dir, f, opts...)
@@ -240,19 +241,3 @@ func (b *MonitoredBucket) Get(ctx context.Context, name string) (io.ReadCloser, 
 	}
 	return b.Timed.Get(ctx, name)
 }
-
-// semaphore is a mutex whose acquisition can be canceled by a context.
-type semaphore chan struct{}
-
-func newSemaphore() semaphore { return make(semaphore, 1) }
-
-func (s semaphore) acquire(ctx context.Context) error {
-	select {
-	case s <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-func (s semaphore) release() { <-s }

@@ -1,4 +1,4 @@
-package ship
+package ship_test
 
 import (
 	"context"
@@ -11,7 +11,9 @@ import (
 
 	"github.com/thanos-io/objstore"
 
+	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/bucket"
+	"github.com/muster-metrics/muster/ship/shiptest"
 )
 
 // fickle is a bucket whose calls fail with err, or hang until the caller gives up.
@@ -53,13 +55,13 @@ func (f *fickle) Iter(ctx context.Context, dir string, each func(string) error, 
 func TestABucketReportsSinceWhenItFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		inner := &fickle{Bucket: objstore.NewInMemBucket()}
-		b := Monitor(inner, "muster/probe/n1")
-		must(t, b.Probe(t.Context()))
+		b := ship.Monitor(inner, "muster/probe/n1")
+		shiptest.Must(t, b.Probe(t.Context()))
 		if since, err := b.Failing(); err != nil || !since.IsZero() {
 			t.Fatalf("a bucket that works fails since %v: %v", since, err)
 		}
 		names := 0
-		must(t, b.Iter(t.Context(), "", func(string) error { names++; return nil }))
+		shiptest.Must(t, b.Iter(t.Context(), "", func(string) error { names++; return nil }))
 		if names != 0 {
 			t.Errorf("%d objects are left of the test", names)
 		}
@@ -78,7 +80,7 @@ func TestABucketReportsSinceWhenItFails(t *testing.T) {
 		}
 
 		inner.err = nil
-		must(t, b.Probe(t.Context()))
+		shiptest.Must(t, b.Probe(t.Context()))
 		if _, err := b.Get(t.Context(), "nosuch"); err == nil {
 			t.Fatal("an object that nobody wrote")
 		}
@@ -91,7 +93,7 @@ func TestABucketReportsSinceWhenItFails(t *testing.T) {
 func TestABucketThatHangsEndsEveryCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		inner := &fickle{Bucket: objstore.NewInMemBucket(), hang: true}
-		b := Monitor(inner, "muster/probe/n1")
+		b := ship.Monitor(inner, "muster/probe/n1")
 		for name, call := range map[string]func(context.Context) error{
 			"upload": func(ctx context.Context) error { return b.Upload(ctx, "x", strings.NewReader("x")) },
 			"get":    func(ctx context.Context) error { _, err := b.Get(ctx, "x"); return err },
@@ -108,7 +110,7 @@ func TestABucketThatHangsEndsEveryCall(t *testing.T) {
 				t.Errorf("%s: a bucket that hangs is well", name)
 			}
 			inner.hang = false
-			must(t, b.Probe(t.Context()))
+			shiptest.Must(t, b.Probe(t.Context()))
 			inner.hang = true
 
 			gone, leave := context.WithCancel(t.Context())
@@ -122,25 +124,25 @@ func TestABucketThatHangsEndsEveryCall(t *testing.T) {
 }
 
 func TestPendingBlocksAreCountedWhileTheBucketHangs(t *testing.T) {
-	b := newBed(t, "a", "b")
+	b := shiptest.NewBed(t, "a", "b")
 	const blocks = 3
-	writeBlock(t, b.sources[0].Dir, 0, 1)
-	writeBlock(t, b.sources[1].Dir, 2*hour, 1)
-	writeBlock(t, b.sources[1].Dir, 4*hour, 1)
-	hangs := Monitor(&fickle{Bucket: b.bucket, hang: true}, "muster/probe/n1")
+	shiptest.WriteBlock(t, b.Sources[0].Dir, 0, 1)
+	shiptest.WriteBlock(t, b.Sources[1].Dir, 2*shiptest.Hour, 1)
+	shiptest.WriteBlock(t, b.Sources[1].Dir, 4*shiptest.Hour, 1)
+	hangs := ship.Monitor(&fickle{Bucket: b.Bucket, hang: true}, "muster/probe/n1")
 	hangs.Limit = 20 * time.Millisecond
-	b.shipper.cfg.Bucket = hangs
-	if _, err := b.shipper.Sync(t.Context()); !errors.Is(err, bucket.ErrTimeout) {
+	b.Shipper.Config().Bucket = hangs
+	if _, err := b.Shipper.Sync(t.Context()); !errors.Is(err, bucket.ErrTimeout) {
 		t.Fatalf("shipped to a bucket that hangs: %v", err)
 	}
-	if n, oldest := b.shipper.pendingBlocks(); n != blocks || oldest != 2*hour {
-		t.Errorf("%d blocks wait, the oldest to %d; want %d and %d", n, oldest, blocks, 2*hour)
+	if n, oldest := b.Shipper.PendingBlocks(); n != blocks || oldest != 2*shiptest.Hour {
+		t.Errorf("%d blocks wait, the oldest to %d; want %d and %d", n, oldest, blocks, 2*shiptest.Hour)
 	}
-	b.shipper.cfg.Bucket = b.bucket
-	if _, err := b.shipper.Sync(t.Context()); err != nil {
+	b.Shipper.Config().Bucket = b.Bucket
+	if _, err := b.Shipper.Sync(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if n, oldest := b.shipper.pendingBlocks(); n != 0 || oldest != 0 {
+	if n, oldest := b.Shipper.PendingBlocks(); n != 0 || oldest != 0 {
 		t.Errorf("%d blocks wait when all are shipped, the oldest to %d", n, oldest)
 	}
 }

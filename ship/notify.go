@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"time"
+
+	"github.com/muster-metrics/muster/ship/layout"
 )
 
 // notifyTimeout limits how long a member may take to record its shipped blocks.
@@ -11,7 +13,7 @@ const notifyTimeout = 30 * time.Second
 
 // notify marks the uploaded inputs of a build as shipped, first on this node. A member that misses its
 // notice builds the window again and subtracts the shipped blocks.
-func (s *Shipper) notify(ctx context.Context, w Window, bucket string, b built) error {
+func (s *Shipper) notify(ctx context.Context, w layout.Window, bucket string, b built) error {
 	notices := map[string]*Notice{s.cfg.Node: {Window: w, Bucket: bucket}}
 	for _, in := range b.inputs {
 		if in.Shipped || in.voteOnly {

@@ -1,4 +1,4 @@
-package ship
+package ship_test
 
 import (
 	"bytes"
@@ -23,20 +23,14 @@ import (
 	"github.com/thanos-io/objstore"
 
 	"github.com/muster-metrics/muster/scripts/testkit"
+	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/bucket"
+	"github.com/muster-metrics/muster/ship/layout"
+	"github.com/muster-metrics/muster/ship/shiptest"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// monitor restarts the shipper with a MonitoredBucket, as a real node uses.
-func (b *bed) monitor(t *testing.T, bucket objstore.Bucket) *MonitoredBucket {
-	t.Helper()
-	b.restart(t)
-	m := Monitor(bucket, "muster/probe/n1")
-	b.shipper = New(Config{Bucket: m, Ledger: b.ledger, Sources: func() []Source { return b.sources }})
-	return m
-}
-
-func failure(b *MonitoredBucket) error {
+func failure(b *ship.MonitoredBucket) error {
 	_, err := b.Failing()
 	return err
 }
@@ -55,7 +49,7 @@ func TestAnEndpointThatStoresNothingIsNotHealthy(t *testing.T) {
 			defer server.Close()
 			bkt, err := bucket.Open(fmt.Appendf(nil, "type: S3\nconfig: {bucket: metrics, region: r, endpoint: %q, access_key: a, secret_key: b, insecure: true}", server.Listener.Addr()), nil, nil)
 			require.NoError(t, err)
-			b := Monitor(bkt, "muster/probe/n1")
+			b := ship.Monitor(bkt, "muster/probe/n1")
 			require.Error(t, b.Probe(t.Context()))
 			_, _ = b.Exists(t.Context(), "x")
 			require.Error(t, failure(b))
@@ -66,7 +60,7 @@ func TestAnEndpointThatStoresNothingIsNotHealthy(t *testing.T) {
 func TestAnIdleBucketIsTestedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var down atomic.Bool
-		b := Monitor(&recorder{Bucket: objstore.NewInMemBucket(), refuse: func(op, _ string) error {
+		b := ship.Monitor(&shiptest.RecordingBucket{Bucket: objstore.NewInMemBucket(), Refuse: func(op, _ string) error {
 			if op == "upload" && down.Load() {
 				return errors.New("quota exceeded")
 			}
@@ -76,11 +70,11 @@ func TestAnIdleBucketIsTestedAgain(t *testing.T) {
 		synctest.Wait()
 		require.NoError(t, failure(b))
 		down.Store(true)
-		time.Sleep(2 * probeEvery)
+		time.Sleep(2 * ship.ProbeEvery)
 		_, _ = b.Exists(t.Context(), "x")
 		require.ErrorContains(t, failure(b), "quota exceeded", "a successful read does not end the failure")
 		down.Store(false)
-		time.Sleep(probeEvery)
+		time.Sleep(ship.ProbeEvery)
 		require.NoError(t, failure(b))
 	})
 }
@@ -90,9 +84,9 @@ func TestATestWriteThatNeverReturnsIsAFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
 		defer close(release)
-		b := Monitor(&recorder{Bucket: objstore.NewInMemBucket(), refuse: func(string, string) error { <-release; return nil }}, "muster/probe/n1")
+		b := ship.Monitor(&shiptest.RecordingBucket{Bucket: objstore.NewInMemBucket(), Refuse: func(string, string) error { <-release; return nil }}, "muster/probe/n1")
 		go b.Run(t.Context(), func(error) {})
-		time.Sleep(probeEvery)
+		time.Sleep(ship.ProbeEvery)
 		require.Error(t, failure(b))
 	})
 }
@@ -100,11 +94,11 @@ func TestATestWriteThatNeverReturnsIsAFailure(t *testing.T) {
 // All nodes write their bucket health check objects under the same prefix, and must not disturb
 // each other.
 func TestTestWritesOfSeveralNodesDoNotDisturbEachOther(t *testing.T) {
-	bucket := newBed(t).bucket.Bucket
+	bucket := shiptest.NewBed(t).Bucket.Bucket
 	var nodes sync.WaitGroup
 	for i := range 4 {
 		nodes.Go(func() {
-			b := Monitor(bucket, fmt.Sprint("muster/probe/n", i))
+			b := ship.Monitor(bucket, fmt.Sprint("muster/probe/n", i))
 			for range 50 {
 				if err := b.Probe(t.Context()); err != nil {
 					t.Error(err)
@@ -123,15 +117,15 @@ func TestAnOutageCostsFewLogLinesAndNoConfirmations(t *testing.T) {
 		"only blocks": func(object string) bool { return !strings.HasPrefix(object, "muster/") },
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newBed(t, "a", "b", "c")
-			for _, src := range b.sources {
+			b := shiptest.NewBed(t, "a", "b", "c")
+			for _, src := range b.Sources {
 				for i := range int64(3) {
-					writeBlock(t, src.Dir, 2*i*hour, 1)
+					shiptest.WriteBlock(t, src.Dir, 2*i*shiptest.Hour, 1)
 				}
 			}
 			synctest.Test(t, func(t *testing.T) {
 				var over atomic.Bool
-				bucket := Monitor(&recorder{Bucket: objstore.NewInMemBucket(), refuse: func(op, object string) error {
+				bucket := ship.Monitor(&shiptest.RecordingBucket{Bucket: objstore.NewInMemBucket(), Refuse: func(op, object string) error {
 					if op == "upload" && refused(object) && !over.Load() {
 						return errors.New(strings.Repeat("denied ", 200))
 					}
@@ -139,16 +133,16 @@ func TestAnOutageCostsFewLogLinesAndNoConfirmations(t *testing.T) {
 				}}, "muster/probe/n1")
 				var log bytes.Buffer
 				var confirmations atomic.Int64
-				s := New(Config{
-					Bucket: bucket, Ledger: b.ledger, Sources: func() []Source { return b.sources }, Log: slog.New(slog.NewTextHandler(&log, nil)),
-					Confirm: func(context.Context, Source) error { confirmations.Add(1); return nil },
+				s := ship.New(ship.Config{
+					Bucket: bucket, Ledger: b.Ledger, Sources: func() []layout.Source { return b.Sources }, Log: slog.New(slog.NewTextHandler(&log, nil)),
+					Confirm: func(context.Context, layout.Source) error { confirmations.Add(1); return nil },
 				})
 				ctx, stop := context.WithTimeout(t.Context(), 10*time.Minute+time.Second)
 				defer stop()
 				require.NoError(t, s.Run(ctx))
 				require.Equal(t, 1, strings.Count(log.String(), "not shipped"), "lines of 21 scans")
 				require.Less(t, log.Len(), 2000)
-				require.LessOrEqual(t, confirmations.Load(), int64(len(b.sources)), "each confirmation writes to the Raft log")
+				require.LessOrEqual(t, confirmations.Load(), int64(len(b.Sources)), "each confirmation writes to the Raft log")
 				_ = bucket.Probe(t.Context())
 				require.ErrorContains(t, failure(bucket), "denied")
 
@@ -166,42 +160,42 @@ func TestAnOutageCostsFewLogLinesAndNoConfirmations(t *testing.T) {
 }
 
 func TestANewBlockNeedsANewConfirmation(t *testing.T) {
-	b := newBed(t, "a")
-	writeBlock(t, b.sources[0].Dir, 0, 1)
-	b.sync(t)
-	b.shipper.cfg.Confirm = func(context.Context, Source) error { return errors.New("the tenant was deleted") }
-	id := writeBlock(t, b.sources[0].Dir, 2*hour, 1)
-	_, err := b.shipper.Sync(t.Context())
+	b := shiptest.NewBed(t, "a")
+	shiptest.WriteBlock(t, b.Sources[0].Dir, 0, 1)
+	b.Sync(t)
+	b.Shipper.Config().Confirm = func(context.Context, layout.Source) error { return errors.New("the tenant was deleted") }
+	id := shiptest.WriteBlock(t, b.Sources[0].Dir, 2*shiptest.Hour, 1)
+	_, err := b.Shipper.Sync(t.Context())
 	require.Error(t, err)
-	require.False(t, b.safe(0, id))
-	require.Len(t, blocksOf(t, b.root), 1)
+	require.False(t, b.IsShipped(0, id))
+	require.Len(t, shiptest.BlocksOf(t, b.Root), 1)
 }
 
 func TestABlockThatIsArchivedDuringItsUploadIsShipped(t *testing.T) {
 	testkit.Long(t)
 	for _, at := range []string{"check", "upload"} {
 		t.Run(at, func(t *testing.T) {
-			b := newBed(t, "a")
-			dir := b.sources[0].Dir
-			ids := []ulid.ULID{writeBlock(t, dir, 0, 100), writeBlock(t, dir, 2*hour, 1)}
+			b := shiptest.NewBed(t, "a")
+			dir := b.Sources[0].Dir
+			ids := []ulid.ULID{shiptest.WriteBlock(t, dir, 0, 100), shiptest.WriteBlock(t, dir, 2*shiptest.Hour, 1)}
 			require.NoError(t, os.Mkdir(filepath.Join(dir, tsdb.ArchiveName), 0o700))
 			archive := sync.OnceValue(func() (err error) {
 				for i, id := range ids {
-					name := fmt.Sprintf("%s.%d.%d", id, int64(2*i)*hour, int64(2*i+2)*hour)
+					name := fmt.Sprintf("%s.%d.%d", id, int64(2*i)*shiptest.Hour, int64(2*i+2)*shiptest.Hour)
 					err = errors.Join(err, os.Rename(filepath.Join(dir, id.String()), filepath.Join(dir, tsdb.ArchiveName, name)))
 				}
 				return err
 			})
-			b.bucket.refuse = func(op, _ string) error {
+			b.Bucket.Refuse = func(op, _ string) error {
 				if op == at {
 					return archive()
 				}
 				return nil
 			}
-			b.shipper.cfg.Check = func(context.Context, Source, ulid.ULID) error { return b.bucket.refuse("check", "") }
-			require.Equal(t, 2, b.sync(t))
-			require.Equal(t, 101*samples, samplesIn(t, b.root))
-			require.True(t, b.safe(0, ids[0]) && b.safe(0, ids[1]))
+			b.Shipper.Config().Check = func(context.Context, layout.Source, ulid.ULID) error { return b.Bucket.Refuse("check", "") }
+			require.Equal(t, 2, b.Sync(t))
+			require.Equal(t, 101*shiptest.Samples, shiptest.SamplesIn(t, b.Root))
+			require.True(t, b.IsShipped(0, ids[0]) && b.IsShipped(0, ids[1]))
 		})
 	}
 }
@@ -213,7 +207,7 @@ func TestErrorsNameTheProxyWithoutItsPassword(t *testing.T) {
 	if os.Getenv(child) != "" {
 		bkt, err := bucket.Open([]byte("type: S3\nconfig: {bucket: metrics, region: r, endpoint: s3.metrics.test, access_key: a, secret_key: b, insecure: true}"), nil, nil)
 		require.NoError(t, err)
-		b := Monitor(bkt, "muster/probe/n1")
+		b := ship.Monitor(bkt, "muster/probe/n1")
 		fmt.Printf("probe: %v\nstatus: %v\n", b.Probe(t.Context()), failure(b))
 		return
 	}
@@ -234,7 +228,7 @@ func TestErrorsNameTheProxyWithoutItsPassword(t *testing.T) {
 func TestErrorsOfTheBucketAreLoggedWithoutAStackTrace(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
 	require.NoError(t, os.WriteFile(file, nil, 0o600))
-	err := Monitor(folderAt(t, file), "probe").Iter(t.Context(), "x/", func(string) error { return nil })
+	err := ship.Monitor(folderAt(t, file), "probe").Iter(t.Context(), "x/", func(string) error { return nil })
 	require.Error(t, err)
 	require.NotContains(t, fmt.Sprintf("%+v", err), ".go:")
 }

@@ -1,4 +1,4 @@
-package ship
+package ship_test
 
 import (
 	"errors"
@@ -7,30 +7,32 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/ship/shiptest"
 )
 
 func TestAnOutvotedValueIsNotUploadedWithAnUnmergedBlock(t *testing.T) {
 	for _, cause := range []string{"another series is tied", "disks are full"} {
 		t.Run(cause, func(t *testing.T) {
-			withClusters(t, func(t *testing.T, c *cluster, mint int64) {
+			shiptest.WithClusters(t, func(t *testing.T, c *shiptest.Cluster, mint int64) {
 				for i, v := range []float64{9, 5, 5} {
-					c.nodes[i].contest(t, mint, "m", v)
+					contest(c.Nodes[i], t, mint, "m", v)
 				}
 				time.Sleep(time.Second)
-				for i, n := range c.nodes {
+				for i, n := range c.Nodes {
 					if cause == "disks are full" {
-						n.cfg.CheckSpace = func(int64) error { return errors.New("disk is full") }
+						n.Config().CheckSpace = func(int64) error { return errors.New("disk is full") }
 					} else if i < 2 {
-						n.contest(t, mint, "tied", float64(i+1))
+						contest(n, t, mint, "tied", float64(i+1))
 					}
 				}
-				c.run(t, time.Hour)
-				require.Contains(t, c.uploaded(t), `"m"} 5`)
-				require.NotContains(t, c.uploaded(t), `"m"} 9`)
-				require.Equal(t, make([]int, len(c.nodes)), c.pending(t))
+				c.Run(t, time.Hour)
+				require.Contains(t, uploaded(c, t), `"m"} 5`)
+				require.NotContains(t, uploaded(c, t), `"m"} 9`)
+				require.Equal(t, make([]int, len(c.Nodes)), c.Pending(t))
 				if cause != "disks are full" {
-					require.Contains(t, c.uploaded(t), `"tied"} 1`)
-					require.Contains(t, c.uploaded(t), `"tied"} 2`)
+					require.Contains(t, uploaded(c, t), `"tied"} 1`)
+					require.Contains(t, uploaded(c, t), `"tied"} 2`)
 				}
 			})
 		})
@@ -40,36 +42,36 @@ func TestAnOutvotedValueIsNotUploadedWithAnUnmergedBlock(t *testing.T) {
 func TestALoneReplicaWaitsForTheVotesOfTheOthers(t *testing.T) {
 	for _, cause := range []string{"down", "unreadable", "no block yet"} {
 		t.Run(cause, func(t *testing.T) {
-			withClusters(t, func(t *testing.T, c *cluster, mint int64) {
-				others, contested := c.nodes[1:3], cause != "no block yet"
-				c.nodes[0].contest(t, mint, "m", 9)
+			shiptest.WithClusters(t, func(t *testing.T, c *shiptest.Cluster, mint int64) {
+				others, contested := c.Nodes[1:3], cause != "no block yet"
+				contest(c.Nodes[0], t, mint, "m", 9)
 				for _, n := range others {
-					require.NoError(t, os.RemoveAll(onlyBlock(t, n.src.Dir)))
-					n.down, n.idle, n.uncut = cause != "unreadable", true, true
+					require.NoError(t, os.RemoveAll(shiptest.OnlyBlock(t, n.Src.Dir)))
+					n.Down, n.Idle, n.Uncut = cause != "unreadable", true, true
 					if contested {
-						n.contest(t, mint, "m", 5)
+						contest(n, t, mint, "m", 5)
 					}
 				}
-				c.fault = func(call, node string) error {
-					if call == "open" && (node == "n2" || node == "n3") && others[0].idle {
+				c.Fault = func(call, node string) error {
+					if call == "open" && (node == "n2" || node == "n3") && others[0].Idle {
 						return errors.New("connection reset")
 					}
 					return nil
 				}
-				c.run(t, 2*time.Hour)
+				c.Run(t, 2*time.Hour)
 				for _, n := range others {
-					n.down, n.idle = false, false
+					n.Down, n.Idle = false, false
 				}
-				c.run(t, 21*time.Minute)
+				c.Run(t, 21*time.Minute)
 				for _, n := range others {
 					if !contested {
-						n.contest(t, mint, "m", 5)
+						contest(n, t, mint, "m", 5)
 					}
 				}
-				c.run(t, 21*time.Minute)
-				require.Contains(t, c.uploaded(t), `"m"} 5`)
-				require.NotContains(t, c.uploaded(t), `"m"} 9`)
-				require.Equal(t, make([]int, len(c.nodes)), c.pending(t))
+				c.Run(t, 21*time.Minute)
+				require.Contains(t, uploaded(c, t), `"m"} 5`)
+				require.NotContains(t, uploaded(c, t), `"m"} 9`)
+				require.Equal(t, make([]int, len(c.Nodes)), c.Pending(t))
 			})
 		})
 	}
@@ -77,40 +79,40 @@ func TestALoneReplicaWaitsForTheVotesOfTheOthers(t *testing.T) {
 
 // The replica may have the last copy of acknowledged samples, so it cannot wait indefinitely.
 func TestALoneReplicaUploadsAfterADay(t *testing.T) {
-	withClusters(t, func(t *testing.T, c *cluster, mint int64) {
+	shiptest.WithClusters(t, func(t *testing.T, c *shiptest.Cluster, mint int64) {
 		for i, v := range []float64{9, 5, 5} {
-			c.nodes[i].contest(t, mint, "m", v)
-			c.nodes[i].down = i > 0
+			contest(c.Nodes[i], t, mint, "m", v)
+			c.Nodes[i].Down = i > 0
 		}
 		time.Sleep(23 * time.Hour)
-		c.run(t, 22*time.Minute)
-		require.Contains(t, c.uploaded(t), `"m"} 9`)
-		c.nodes[1].down, c.nodes[2].down = false, false
-		c.run(t, 5*time.Minute)
-		require.Contains(t, c.uploaded(t), `"m"} 5`)
+		c.Run(t, 22*time.Minute)
+		require.Contains(t, uploaded(c, t), `"m"} 9`)
+		c.Nodes[1].Down, c.Nodes[2].Down = false, false
+		c.Run(t, 5*time.Minute)
+		require.Contains(t, uploaded(c, t), `"m"} 5`)
 	})
 }
 
 func TestAConflictDelaysTheUploadFromAFullDiskForADay(t *testing.T) {
 	for _, cause := range []string{"no copy can be written", "a voter is down"} {
 		t.Run(cause, func(t *testing.T) {
-			withClusters(t, func(t *testing.T, c *cluster, mint int64) {
-				for _, n := range c.nodes {
-					require.NoError(t, os.RemoveAll(onlyBlock(t, n.src.Dir)))
-					n.cfg.CheckSpace = func(int64) error { // a file in place of the directory fails all writes
-						return errors.Join(errors.New("disk is full"), os.RemoveAll(n.scratchDir()), os.WriteFile(n.scratchDir(), nil, 0o600))
+			shiptest.WithClusters(t, func(t *testing.T, c *shiptest.Cluster, mint int64) {
+				for _, n := range c.Nodes {
+					require.NoError(t, os.RemoveAll(shiptest.OnlyBlock(t, n.Src.Dir)))
+					n.Config().CheckSpace = func(int64) error { // a file in place of the directory fails all writes
+						return errors.Join(errors.New("disk is full"), os.RemoveAll(n.ScratchDir()), os.WriteFile(n.ScratchDir(), nil, 0o600))
 					}
 				}
 				for i, v := range []float64{9, 5, 5} {
-					c.nodes[i].contest(t, mint, "m", v)
+					contest(c.Nodes[i], t, mint, "m", v)
 				}
-				c.nodes[2].down = cause == "a voter is down"
-				c.run(t, time.Hour)
-				require.Equal(t, 1, c.pending(t)[0])
+				c.Nodes[2].Down = cause == "a voter is down"
+				c.Run(t, time.Hour)
+				require.Equal(t, 1, c.Pending(t)[0])
 				time.Sleep(23 * time.Hour)
-				c.run(t, 30*time.Minute)
-				require.Equal(t, []int{0, 0}, c.pending(t)[:2])
-				require.Contains(t, c.uploaded(t), `"m"} 5`)
+				c.Run(t, 30*time.Minute)
+				require.Equal(t, []int{0, 0}, c.Pending(t)[:2])
+				require.Contains(t, uploaded(c, t), `"m"} 5`)
 			})
 		})
 	}

@@ -12,30 +12,17 @@ import (
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
-// A block that is longer than a build's window votes in that window, and is shipped part by part. Replicas may therefore
-// merge their blocks differently. After a loss, only the affected windows wait again, so that the audit can compare the
-// upload with the lost block.
-
-// Part is a time range [MinTime, MaxTime) of a local block, in Unix milliseconds.
-type Part struct {
-	MinTime int64 `json:"min_time"`
-	MaxTime int64 `json:"max_time"`
-}
-
-func (w Window) contains(p Part) bool { return w.MinTime <= p.MinTime && p.MaxTime <= w.MaxTime }
-
-func partOf(b blockdir.Block) Part { return Part{b.MinTime, b.MaxTime} }
-
 // Parts holds sorted time ranges that do not overlap. Adjacent ranges stay separate, so that each lost block gets
 // its own upload. The methods return copies.
-type Parts []Part
+type Parts []layout.Part
 
 func (ps Parts) within(mint, maxt int64) (out Parts) {
 	for _, p := range ps {
-		common := Part{max(p.MinTime, mint), min(p.MaxTime, maxt)}
+		common := layout.Part{MinTime: max(p.MinTime, mint), MaxTime: min(p.MaxTime, maxt)}
 		if common.MinTime < common.MaxTime {
 			out = append(out, common)
 		}
@@ -47,10 +34,10 @@ func (ps Parts) without(mint, maxt int64) Parts {
 	return append(ps.within(math.MinInt64, mint), ps.within(maxt, math.MaxInt64)...)
 }
 
-func (ps Parts) with(added Part) Parts {
+func (ps Parts) with(added layout.Part) Parts {
 	for _, p := range ps {
 		if p.MinTime < added.MaxTime && added.MinTime < p.MaxTime {
-			added = Part{min(p.MinTime, added.MinTime), max(p.MaxTime, added.MaxTime)}
+			added = layout.Part{MinTime: min(p.MinTime, added.MinTime), MaxTime: max(p.MaxTime, added.MaxTime)}
 		}
 	}
 	return slices.Concat(ps.within(math.MinInt64, added.MinTime), Parts{added}, ps.within(added.MaxTime, math.MaxInt64))
@@ -64,15 +51,15 @@ func (e Entry) waitingParts(b blockdir.Block) Parts {
 	if len(e.Waiting) > 0 {
 		return e.Waiting.within(b.MinTime, b.MaxTime)
 	}
-	return Parts{partOf(b)}
+	return Parts{layout.PartOf(b)}
 }
 
-func (e Entry) waitsWithin(w Window, b blockdir.Block) bool {
+func (e Entry) waitsWithin(w layout.Window, b blockdir.Block) bool {
 	return e.Lost && len(e.waitingParts(b).within(w.MinTime, w.MaxTime)) > 0
 }
 
 // newlyLost returns the windows of a block that have a loss which its entry does not reflect.
-func (s *Shipper) newlyLost(c *catalogue.Catalogue, src Source, b blockdir.Block, e Entry) (lost Parts) {
+func (s *Shipper) newlyLost(c *catalogue.Catalogue, src layout.Source, b blockdir.Block, e Entry) (lost Parts) {
 	e = e.withoutFutureUploads(s.cfg.Now())
 	appliedMs := e.LossMs
 	if appliedMs > s.cfg.Now().UnixMilli() && appliedMs != lastLoss(c, src, b) { // a clock was wrong
@@ -82,7 +69,7 @@ func (s *Shipper) newlyLost(c *catalogue.Catalogue, src Source, b blockdir.Block
 		if isLossOf(&l, src, b) && l.NoticedMs > appliedMs && l.NoticedMs >= e.Uploaded.UnixMilli() {
 			first := s.cfg.windowStart(max(l.MinTime, b.MinTime))
 			last := s.cfg.windowStart(min(l.MaxTime, b.MaxTime) - 1)
-			for _, p := range e.notRepeatedSince(l.NoticedMs, Part{first, last + s.cfg.BlockDuration.Milliseconds()}) {
+			for _, p := range e.notRepeatedSince(l.NoticedMs, layout.Part{MinTime: first, MaxTime: last + s.cfg.BlockDuration.Milliseconds()}) {
 				lost = lost.with(p)
 			}
 		}
@@ -102,12 +89,12 @@ func (e Entry) withoutFutureUploads(now time.Time) Entry {
 
 // RepeatedPart is a part that another member has uploaded again before this node learned of its loss.
 type RepeatedPart struct {
-	Part
+	layout.Part
 	UploadedMs int64 `json:"uploaded_ms"`
 }
 
 // notRepeatedSince returns the ranges of a part that have had no upload after a time.
-func (e Entry) notRepeatedSince(ms int64, p Part) Parts {
+func (e Entry) notRepeatedSince(ms int64, p layout.Part) Parts {
 	rest := Parts{p}
 	for _, r := range e.Repeated {
 		if r.UploadedMs > ms {
@@ -137,7 +124,7 @@ func (e Entry) withLoss(b blockdir.Block, lost Parts) Entry {
 }
 
 // markPartShipped records that the bucket has a longer block's samples of a window.
-func (l *Ledger) markPartShipped(w Window, b blockdir.Block, now time.Time) error {
+func (l *Ledger) markPartShipped(w layout.Window, b blockdir.Block, now time.Time) error {
 	l.writing.Lock()
 	defer l.writing.Unlock()
 	e, recorded := l.entry(w.Tenant, w.Incarnation, b.ULID)
@@ -145,8 +132,8 @@ func (l *Ledger) markPartShipped(w Window, b blockdir.Block, now time.Time) erro
 		e.Uploaded = now
 	}
 	if recorded && !e.waitsWithin(w, b) {
-		e.Repeated = slices.DeleteFunc(slices.Clone(e.Repeated), func(r RepeatedPart) bool { return w.overlaps(r.MinTime, r.MaxTime) })
-		e.Repeated = append(e.Repeated, RepeatedPart{Part{w.MinTime, w.MaxTime}, now.UnixMilli()})
+		e.Repeated = slices.DeleteFunc(slices.Clone(e.Repeated), func(r RepeatedPart) bool { return w.Overlaps(r.MinTime, r.MaxTime) })
+		e.Repeated = append(e.Repeated, RepeatedPart{layout.Part{MinTime: w.MinTime, MaxTime: w.MaxTime}, now.UnixMilli()})
 	} else {
 		e.Waiting = e.waitingParts(b).without(w.MinTime, w.MaxTime)
 		e.Lost = len(e.Waiting) > 0
@@ -158,7 +145,7 @@ func (l *Ledger) markPartShipped(w Window, b blockdir.Block, now time.Time) erro
 }
 
 // splitWaiting returns a copy of each waiting block for each of its waiting parts, with that time range, oldest first.
-func (s *Shipper) splitWaiting(src Source, blocks []blockdir.Block) (out []blockdir.Block) {
+func (s *Shipper) splitWaiting(src layout.Source, blocks []blockdir.Block) (out []blockdir.Block) {
 	for _, b := range blocks {
 		e, _ := s.cfg.Ledger.entry(src.Tenant, src.Incarnation, b.ULID)
 		for _, p := range e.waitingParts(b) {
@@ -188,10 +175,10 @@ func (s *Shipper) listFitting(ctx context.Context, j *job, bucket string) ([]inp
 // outside the window are omitted, because the inputs lack the votes and rulings for them.
 func (j job) omittedTimes(inputs []input) func(labels.Labels) tombstones.Intervals {
 	if !slices.ContainsFunc(inputs, func(in input) bool { return in.Longer && !in.Shipped }) {
-		return j.filter.times
+		return j.filter.Times
 	}
 	outside := tombstones.Intervals{{Mint: math.MinInt64, Maxt: j.MinTime - 1}, {Mint: j.MaxTime, Maxt: math.MaxInt64}}
-	return blockCopy{filter: j.filter, omitted: outside}.removed
+	return layout.BlockCopy{Filter: j.filter, Omitted: outside}.Removed
 }
 
 // segmentBytes returns the input's share of the size at which a build preallocates its chunk files.
@@ -205,7 +192,7 @@ func (in input) segmentBytes() int64 {
 // partCopyError means that a part of a local block could not be copied, even into the disk's reserve.
 type partCopyError struct {
 	error
-	block Part
+	block layout.Part
 }
 
 func (e partCopyError) Unwrap() error { return e.error }

@@ -1,4 +1,4 @@
-package ship
+package ship_test
 
 import (
 	"os"
@@ -12,25 +12,28 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/scripts/testkit"
+	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/layout"
+	"github.com/muster-metrics/muster/ship/shiptest"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
 // withOneConflict runs a test on three nodes with one block per window. In the contested window, the series m has the
 // value 9 on the minority node, and 5 on the others.
-func withOneConflict(t *testing.T, windows, contested int64, minority int, test func(*testing.T, *cluster)) {
+func withOneConflict(t *testing.T, windows, contested int64, minority int, test func(*testing.T, *shiptest.Cluster)) {
 	testkit.Long(t)
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, t.TempDir(), 3)
+		c := shiptest.NewCluster(t, t.TempDir(), 3)
 		for w := range windows {
-			for i, n := range c.nodes {
+			for i, n := range c.Nodes {
 				switch {
 				case w != contested:
-					n.contest(t, w*2*hour, "up", 1)
+					contest(n, t, w*2*shiptest.Hour, "up", 1)
 				case i == minority:
-					n.contest(t, w*2*hour, "m", 9)
+					contest(n, t, w*2*shiptest.Hour, "m", 9)
 				default:
-					n.contest(t, w*2*hour, "m", 5)
+					contest(n, t, w*2*shiptest.Hour, "m", 5)
 				}
 			}
 			time.Sleep(time.Second)
@@ -39,143 +42,138 @@ func withOneConflict(t *testing.T, windows, contested int64, minority int, test 
 	})
 }
 
-func (m *member) mustMerge(t *testing.T, mint, maxt int64, hasBucket bool) {
-	_, err := m.mergeLocally(t, mint, maxt, hasBucket)
-	require.NoError(t, err)
-}
-
 // mergeStaggered ends the first node's block inside the others' blocks, as the size limits do.
-func (c *cluster) mergeStaggered(t *testing.T, hasBucket bool) {
-	c.nodes[0].mustMerge(t, 0, 6*hour, hasBucket)
-	for _, n := range c.nodes[1:] {
-		n.mustMerge(t, 0, 4*hour, hasBucket)
-		n.mustMerge(t, 4*hour, 8*hour, hasBucket)
+func mergeStaggered(c *shiptest.Cluster, t *testing.T, hasBucket bool) {
+	c.Nodes[0].MustMerge(t, 0, 6*shiptest.Hour, hasBucket)
+	for _, n := range c.Nodes[1:] {
+		n.MustMerge(t, 0, 4*shiptest.Hour, hasBucket)
+		n.MustMerge(t, 4*shiptest.Hour, 8*shiptest.Hour, hasBucket)
 	}
 }
 
-func (c *cluster) requireMajorityUploaded(t *testing.T) {
+func requireMajorityUploaded(c *shiptest.Cluster, t *testing.T) {
 	t.Helper()
 	time.Sleep(20 * time.Minute)
-	for _, n := range c.nodes { // all nodes offer their windows before one builds
-		n.listAll(t.Context(), false)
+	for _, n := range c.Nodes { // all nodes offer their windows before one builds
+		n.ListAll(t.Context(), false)
 	}
-	c.run(t, 5*time.Minute)
-	require.Equal(t, []int{0, 0, 0}, c.pending(t))
-	require.Contains(t, c.uploaded(t), `"m"} 5`)
-	require.NotContains(t, c.uploaded(t), `"m"} 9`)
+	c.Run(t, 5*time.Minute)
+	require.Equal(t, []int{0, 0, 0}, c.Pending(t))
+	require.Contains(t, uploaded(c, t), `"m"} 5`)
+	require.NotContains(t, uploaded(c, t), `"m"} 9`)
 }
 
 func TestALaterBucketGetsTheMajorityValueOfStaggeredBlocks(t *testing.T) {
-	withOneConflict(t, 4, 2, 0, func(t *testing.T, c *cluster) {
-		c.mergeStaggered(t, false)
-		c.requireMajorityUploaded(t)
+	withOneConflict(t, 4, 2, 0, func(t *testing.T, c *shiptest.Cluster) {
+		mergeStaggered(c, t, false)
+		requireMajorityUploaded(c, t)
 	})
 }
 
 func TestALostCompactedBlockReturnsWithTheMajorityValueOfStaggeredBlocks(t *testing.T) {
-	withOneConflict(t, 4, 2, 0, func(t *testing.T, c *cluster) {
-		c.requireMajorityUploaded(t)
-		c.mergeStaggered(t, true)
-		for _, id := range blocksOf(t, c.root()) {
-			require.NoError(t, os.RemoveAll(filepath.Join(c.root(), id.String())))
+	withOneConflict(t, 4, 2, 0, func(t *testing.T, c *shiptest.Cluster) {
+		requireMajorityUploaded(c, t)
+		mergeStaggered(c, t, true)
+		for _, id := range shiptest.BlocksOf(t, c.Root()) {
+			require.NoError(t, os.RemoveAll(filepath.Join(c.Root(), id.String())))
 		}
-		for _, n := range c.nodes {
-			n.learn(t, catalogue.Loss{Block: catalogue.Block{Owner: 1, MaxTime: 8 * hour, Compacted: true}, NoticedMs: time.Now().UnixMilli()})
+		for _, n := range c.Nodes {
+			n.Learn(t, catalogue.Loss{Block: catalogue.Block{Owner: 1, MaxTime: 8 * shiptest.Hour, Compacted: true}, NoticedMs: time.Now().UnixMilli()})
 		}
-		c.requireMajorityUploaded(t)
+		requireMajorityUploaded(c, t)
 	})
 }
 
 func TestADrainingNodeCountsTheVotesOfLongerWaitingBlocks(t *testing.T) {
-	withOneConflict(t, 2, 1, 0, func(t *testing.T, c *cluster) {
-		for _, n := range c.nodes[1:] {
-			n.mustMerge(t, 0, 4*hour, false)
+	withOneConflict(t, 2, 1, 0, func(t *testing.T, c *shiptest.Cluster) {
+		for _, n := range c.Nodes[1:] {
+			n.MustMerge(t, 0, 4*shiptest.Hour, false)
 		}
-		_, err := c.nodes[0].Sync(t.Context())
+		_, err := c.Nodes[0].Sync(t.Context())
 		require.NoError(t, err)
-		c.requireMajorityUploaded(t)
+		requireMajorityUploaded(c, t)
 	})
 }
 
 func TestALongWindowCountsTheVotesOfAllUnmergedBlocks(t *testing.T) {
-	const windows = maxHeld + 1
-	withOneConflict(t, windows, windows-1, 0, func(t *testing.T, c *cluster) {
-		for c.pending(t)[0] > 1 {
-			c.nodes[0].mustMerge(t, 0, windows*2*hour, false)
+	const windows = ship.MaxHeld + 1
+	withOneConflict(t, windows, windows-1, 0, func(t *testing.T, c *shiptest.Cluster) {
+		for c.Pending(t)[0] > 1 {
+			c.Nodes[0].MustMerge(t, 0, windows*2*shiptest.Hour, false)
 		}
-		c.requireMajorityUploaded(t)
+		requireMajorityUploaded(c, t)
 	})
 }
 
 func TestAMergedBlockIsKeptForTheFirstLossOfEachWindow(t *testing.T) {
-	withOldWindows(t, func(t *testing.T, c *cluster) {
-		c.run(t, 20*time.Minute)
-		n, id := c.nodes[0], c.mergeDifferently(t, true)
-		n.learn(t, c.lose(t, 0))
-		c.run(t, 3*time.Minute)
-		c.requireOneCopy(t, 3, 3)
-		n.learn(t, c.lose(t, 4*hour))
-		require.False(t, DelayedLedger{Ledger: n.cfg.Ledger}.Safe("a", 1, id), "retention may delete samples that the bucket lacks")
-		c.run(t, 3*time.Minute)
-		n.learn(t, c.lose(t, 0))
-		require.True(t, DelayedLedger{Ledger: n.cfg.Ledger}.Safe("a", 1, id), "repeated losses must not fill the disk")
-		n.learn(t, c.lose(t, 2*hour))
-		require.False(t, DelayedLedger{Ledger: n.cfg.Ledger}.Safe("a", 1, id))
+	shiptest.WithOldWindows(t, func(t *testing.T, c *shiptest.Cluster) {
+		c.Run(t, 20*time.Minute)
+		n, id := c.Nodes[0], mergeDifferently(c, t, true)
+		n.Learn(t, c.Lose(t, 0))
+		c.Run(t, 3*time.Minute)
+		c.RequireOneCopy(t, 3, 3)
+		n.Learn(t, c.Lose(t, 4*shiptest.Hour))
+		require.False(t, ship.DelayedLedger{Ledger: n.Config().Ledger}.Safe("a", 1, id), "retention may delete samples that the bucket lacks")
+		c.Run(t, 3*time.Minute)
+		n.Learn(t, c.Lose(t, 0))
+		require.True(t, ship.DelayedLedger{Ledger: n.Config().Ledger}.Safe("a", 1, id), "repeated losses must not fill the disk")
+		n.Learn(t, c.Lose(t, 2*shiptest.Hour))
+		require.False(t, ship.DelayedLedger{Ledger: n.Config().Ledger}.Safe("a", 1, id))
 	})
 }
 
 func TestTheWindowsBetweenTwoLossesAreNotUploadedAgain(t *testing.T) {
-	withOldWindows(t, func(t *testing.T, c *cluster) {
-		c.run(t, 20*time.Minute)
-		c.mergeDifferently(t, true)
-		c.nodes[0].learn(t, c.lose(t, 0), c.lose(t, 4*hour))
-		c.run(t, 5*time.Minute)
-		c.requireOneCopy(t, 3, 3)
+	shiptest.WithOldWindows(t, func(t *testing.T, c *shiptest.Cluster) {
+		c.Run(t, 20*time.Minute)
+		mergeDifferently(c, t, true)
+		c.Nodes[0].Learn(t, c.Lose(t, 0), c.Lose(t, 4*shiptest.Hour))
+		c.Run(t, 5*time.Minute)
+		c.RequireOneCopy(t, 3, 3)
 	})
 }
 
 func TestTheEndOfALossDoesNotRepeatTheUploadForAnOlderLoss(t *testing.T) {
-	withOldWindows(t, func(t *testing.T, c *cluster) {
-		c.run(t, 20*time.Minute)
-		c.mergeDifferently(t, true)
-		older, newer := c.lose(t, 0), c.lose(t, 2*hour)
-		c.nodes[0].learn(t, older, newer)
-		c.run(t, 3*time.Minute)
-		require.Equal(t, []int{0, 0, 0}, c.pending(t))
-		c.nodes[0].learn(t, older)
-		require.Equal(t, []int{0, 0, 0}, c.pending(t))
+	shiptest.WithOldWindows(t, func(t *testing.T, c *shiptest.Cluster) {
+		c.Run(t, 20*time.Minute)
+		mergeDifferently(c, t, true)
+		older, newer := c.Lose(t, 0), c.Lose(t, 2*shiptest.Hour)
+		c.Nodes[0].Learn(t, older, newer)
+		c.Run(t, 3*time.Minute)
+		require.Equal(t, []int{0, 0, 0}, c.Pending(t))
+		c.Nodes[0].Learn(t, older)
+		require.Equal(t, []int{0, 0, 0}, c.Pending(t))
 	})
 }
 
 func TestALongWindowCountsTheVotesOfAllShippedBlocks(t *testing.T) {
-	const windows = maxHeld + 1
-	withOneConflict(t, windows, windows-1, 0, func(t *testing.T, c *cluster) {
-		for c.pending(t)[0] > 1 {
-			c.nodes[0].mustMerge(t, 0, windows*2*hour, false)
+	const windows = ship.MaxHeld + 1
+	withOneConflict(t, windows, windows-1, 0, func(t *testing.T, c *shiptest.Cluster) {
+		for c.Pending(t)[0] > 1 {
+			c.Nodes[0].MustMerge(t, 0, windows*2*shiptest.Hour, false)
 		}
-		c.nodes[0].down = true
-		_, err := c.nodes[1].Sync(t.Context())
+		c.Nodes[0].Down = true
+		_, err := c.Nodes[1].Sync(t.Context())
 		require.NoError(t, err)
-		c.nodes[0].down = false
-		c.requireMajorityUploaded(t)
-		require.Len(t, blocksOf(t, c.root()), windows)
+		c.Nodes[0].Down = false
+		requireMajorityUploaded(c, t)
+		require.Len(t, shiptest.BlocksOf(t, c.Root()), windows)
 	})
 }
 
 func TestALongBlockIsShippedOnlyWithItsLastPart(t *testing.T) {
 	dir, b := t.TempDir(), blockdir.Block{}
 	b.ULID = ulid.Make()
-	b.MaxTime = 6 * hour
-	l, err := OpenLedger(dir)
+	b.MaxTime = 6 * shiptest.Hour
+	l, err := ship.OpenLedger(dir)
 	require.NoError(t, err)
 	defer l.Close()
-	for _, mint := range []int64{2 * hour, 0, 4 * hour} {
+	for _, mint := range []int64{2 * shiptest.Hour, 0, 4 * shiptest.Hour} {
 		require.False(t, l.Safe("a", 1, b.ULID))
-		require.NoError(t, l.rewrite())
-		require.NoError(t, l.markPartShipped(Window{"a", 1, mint, mint + 2*hour}, b, time.Now()))
-		lines, err := os.ReadFile(l.path)
+		require.NoError(t, l.Rewrite())
+		require.NoError(t, l.MarkPartShipped(layout.Window{Tenant: "a", Incarnation: 1, MinTime: mint, MaxTime: mint + 2*shiptest.Hour}, b, time.Now()))
+		lines, err := os.ReadFile(l.Path())
 		require.NoError(t, err)
-		require.Equal(t, mint == 4*hour, strings.Contains(string(lines), `"block":"`+b.ULID.String()), "release 0.6.0 takes any such line for a shipped block")
+		require.Equal(t, mint == 4*shiptest.Hour, strings.Contains(string(lines), `"block":"`+b.ULID.String()), "release 0.6.0 takes any such line for a shipped block")
 	}
 	require.True(t, l.Safe("a", 1, b.ULID))
 }

@@ -1,4 +1,4 @@
-package ship
+package ship_test
 
 import (
 	"context"
@@ -19,6 +19,11 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit/miniotest"
 	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/layout"
+	"github.com/muster-metrics/muster/ship/listing"
+	"github.com/muster-metrics/muster/ship/rewrite"
+	"github.com/muster-metrics/muster/ship/shiptest"
+	"github.com/muster-metrics/muster/ship/shiptest/jobtest"
 )
 
 // policed simulates an S3 bucket whose policy allows only the listed statements.
@@ -99,10 +104,10 @@ func withDocumentedPolicy(t *testing.T, b objstore.Bucket) *policed {
 
 func withPolicy(t *testing.T, b objstore.Bucket, file string) *policed {
 	text, err := os.ReadFile("../docs/examples/" + file)
-	must(t, err)
+	shiptest.Must(t, err)
 	var policy struct{ Statement []statement }
-	must(t, json.Unmarshal(text, &policy))
-	return &policed{b, policy.Statement}
+	shiptest.Must(t, json.Unmarshal(text, &policy))
+	return &policed{Bucket: b, statements: policy.Statement}
 }
 
 // deletesBlocks tells for each policy in docs/examples whether it allows deleting blocks.
@@ -133,30 +138,30 @@ func TestMinIOEnforcesTheDocumentedPolicies(t *testing.T) {
 // checkPolicy uploads and records a block, marks it, withdraws the marks, and makes the test write and the test deletion.
 func checkPolicy(t *testing.T, objects objstore.Bucket, deletes bool) {
 	ctx := t.Context()
-	b, p := purging(t)
-	b.bucket.Bucket = objects
-	writeBlock(t, b.sources[0].Dir, 0, 1)
-	require.Equal(t, 1, b.sync(t))
+	b, p := jobtest.Purging(t)
+	b.Bucket.Bucket = objects
+	shiptest.WriteBlock(t, b.Sources[0].Dir, 0, 1)
+	require.Equal(t, 1, b.Sync(t))
 	listed := func() catalogue.Block {
 		require.NoError(t, p.Inventory.List(ctx))
 		require.NoError(t, p.Inventory.Count(ctx))
 		return p.Inventory.Catalogue().Blocks[0]
 	}
-	_, err := p.run(t, Purge{Tenant: "a", Through: 7}, nil)
+	_, err := jobtest.RunPurge(p, t, listing.Purge{Tenant: "a", Through: 7}, nil)
 	require.NoError(t, err)
 	block := listed()
 	require.True(t, block.Marked && block.NoCompact)
-	mark, err := readMark(ctx, objects, block.ID, deletionMark)
+	mark, err := layout.ReadMark(ctx, objects, block.ID, layout.DeletionMark)
 	require.NoError(t, err)
-	block.Mark = mark.entry(p.marker().cluster, 0)
-	require.NoError(t, p.marker().withdraw(ctx, &block))
+	block.Mark = mark.Entry(p.Marker().Cluster, 0)
+	require.NoError(t, p.Marker().Withdraw(ctx, &block))
 	block = listed()
 	require.False(t, block.Marked || block.NoCompact)
 
-	require.NoError(t, b.monitor(t, objects).Probe(ctx))
+	require.NoError(t, b.Monitor(t, objects).Probe(ctx))
 	require.Empty(t, namesIn(t, objects, "muster/probe/"))
-	c := Compactor{Rewriter{Bucket: objects}}
-	for _, err := range []error{c.ProbeDeletion(ctx), objects.Delete(ctx, path.Join(block.ID.String(), metaName))} {
+	c := rewrite.Compactor{Rewriter: rewrite.Rewriter{Bucket: objects}}
+	for _, err := range []error{c.ProbeDeletion(ctx), objects.Delete(ctx, path.Join(block.ID.String(), layout.MetaName))} {
 		require.Equal(t, deletes, err == nil, err)
 		require.Equal(t, !deletes, bucket.IsDenied(err), err)
 	}
@@ -165,7 +170,7 @@ func checkPolicy(t *testing.T, objects objstore.Bucket, deletes bool) {
 func TestTheTestDeletionTellsTheDocumentedPoliciesApart(t *testing.T) {
 	for file, want := range map[string]error{"s3-policy.json": errDenied, "s3-policy-manage.json": nil} {
 		objects := objstore.NewInMemBucket()
-		c := Compactor{Rewriter{Bucket: withPolicy(t, objects, file)}}
+		c := rewrite.Compactor{Rewriter: rewrite.Rewriter{Bucket: withPolicy(t, objects, file)}}
 		if err := c.ProbeDeletion(t.Context()); !errors.Is(err, want) || len(objects.Objects()) > 0 {
 			t.Errorf("%s: got %v and %d objects, want %v and none", file, err, len(objects.Objects()), want)
 		}

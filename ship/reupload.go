@@ -8,6 +8,7 @@ import (
 	"github.com/oklog/ulid/v2"
 
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/erase"
@@ -21,7 +22,7 @@ import (
 // an older one, as after a move to another bucket.
 const uploadMemory = 48 * time.Hour
 
-// UploadReport is a member's input to an Audit.
+// UploadReport is a member's input to a listing.Audit.
 type UploadReport struct {
 	// Uploads holds the blocks that the node has uploaded since the requested time and until UntilMs.
 	Uploads []catalogue.Block `json:"uploads,omitempty"`
@@ -129,11 +130,11 @@ func (s *Shipper) Expect(b catalogue.Block) error {
 	return s.cfg.Ledger.Record(Entry{Tenant: b.Tenant, Incarnation: b.Owner, Block: b.ID, Upload: &b, Verified: s.cfg.Now().UTC()})
 }
 
-func (s *Shipper) expectUpload(src Source, m Meta) error {
+func (s *Shipper) expectUpload(src layout.Source, m layout.Meta) error {
 	if s.cfg.Catalogue == nil {
 		return nil
 	}
-	text, err := m.encode()
+	text, err := m.Encode()
 	if err != nil {
 		return err
 	}
@@ -151,16 +152,16 @@ func (s *Shipper) mayForget(upload Entry) bool {
 	age := s.cfg.Now().Sub(upload.Verified)
 	applied := s.applied.Load()
 	heard := applied != nil && upload.Verified.UnixMilli() < applied.Heard[s.cfg.Node]
-	return age > forgetAfter || (heard && age > uploadMemory)
+	return age > ForgetAfter || (heard && age > uploadMemory)
 }
 
 // isLossOf reports whether a local block may have samples of a loss.
-func isLossOf(l *catalogue.Loss, src Source, b blockdir.Block) bool {
+func isLossOf(l *catalogue.Loss, src layout.Source, b blockdir.Block) bool {
 	return l.Owner == src.Incarnation && l.MinTime < b.MaxTime && b.MinTime < l.MaxTime && (!l.Imported || l.Compacted)
 }
 
 // lastLoss returns when the last loss in a local block's time was noticed, or 0.
-func lastLoss(c *catalogue.Catalogue, src Source, b blockdir.Block) (noticedMs int64) {
+func lastLoss(c *catalogue.Catalogue, src layout.Source, b blockdir.Block) (noticedMs int64) {
 	for _, l := range c.LossesOf(src.Tenant) {
 		if isLossOf(&l, src, b) {
 			noticedMs = max(noticedMs, l.NoticedMs)
@@ -180,8 +181,8 @@ func (s *Shipper) newCatalogue() *catalogue.Catalogue {
 	return nil
 }
 
-// applyLosses returns the blocks that were shipped before a loss in their time to waiting. The catalogue may be nil.
-func (s *Shipper) applyLosses(c *catalogue.Catalogue) (failure error) {
+// ApplyLosses returns the blocks that were shipped before a loss in their time to waiting. The catalogue may be nil.
+func (s *Shipper) ApplyLosses(c *catalogue.Catalogue) (failure error) {
 	for _, state := range s.states {
 		if len(c.LossesOf(state.src.Tenant)) == 0 {
 			continue

@@ -1,4 +1,4 @@
-package ship
+package ship_test
 
 import (
 	"testing"
@@ -8,28 +8,31 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/layout"
+	"github.com/muster-metrics/muster/ship/shiptest"
 )
 
 func TestALossExtendsTheLocalRetentionOnlyOnce(t *testing.T) {
 	dir := t.TempDir()
-	block := writeSeries(t, dir, 0, []labels.Labels{labels.FromStrings("__name__", "up")}, func(int, int) float64 { return 1 })
-	ledger, err := OpenLedger(t.TempDir())
+	block := shiptest.WriteSeries(t, dir, 0, []labels.Labels{labels.FromStrings("__name__", "up")}, func(int, int) float64 { return 1 })
+	ledger, err := ship.OpenLedger(t.TempDir())
 	require.NoError(t, err)
 	defer ledger.Close()
 	now := time.Now()
 	clock := func() time.Time { return now }
-	s := New(Config{Ledger: ledger, Now: clock})
-	s.keepStates([]Source{{Tenant: "a", Incarnation: 1, Dir: dir}})
-	mayExpire := func() bool { return DelayedLedger{ledger, clock}.Safe("a", 1, block) }
+	s := ship.New(ship.Config{Ledger: ledger, Now: clock})
+	s.KeepStates([]layout.Source{{Tenant: "a", Incarnation: 1, Dir: dir}})
+	mayExpire := func() bool { return ship.DelayedLedger{ledger, clock}.Safe("a", 1, block) }
 	for losses := range 2 {
-		require.NoError(t, s.MarkShipped(Notice{Window{Tenant: "a", Incarnation: 1, MaxTime: 2 * hour}, s.bucketID(), []ulid.ULID{block}, nil}))
+		require.NoError(t, s.MarkShipped(ship.Notice{layout.Window{Tenant: "a", Incarnation: 1, MaxTime: 2 * shiptest.Hour}, s.BucketID(), []ulid.ULID{block}, nil}))
 		require.False(t, mayExpire())
-		now = now.Add(keepAfterUpload)
+		now = now.Add(ship.KeepAfterUpload)
 		require.True(t, mayExpire())
 
-		lost := catalogue.Loss{Block: catalogue.Block{Owner: 1, MaxTime: hour}, NoticedMs: now.UnixMilli()}
-		require.NoError(t, s.applyLosses(catalogue.New(catalogue.Header{Losses: map[string][]catalogue.Loss{"a": {lost}}}, nil)))
+		lost := catalogue.Loss{Block: catalogue.Block{Owner: 1, MaxTime: shiptest.Hour}, NoticedMs: now.UnixMilli()}
+		require.NoError(t, s.ApplyLosses(catalogue.New(catalogue.Header{Losses: map[string][]catalogue.Loss{"a": {lost}}}, nil)))
 		require.False(t, ledger.Safe("a", 1, block), "the block waits for another upload")
 		require.Equal(t, losses > 0, mayExpire())
 	}

@@ -11,55 +11,11 @@ import (
 	"time"
 
 	"github.com/oklog/ulid/v2"
-	"github.com/prometheus/prometheus/model/labels"
 
+	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
-
-// Source describes the local directories from which one tenant's blocks are uploaded.
-type Source struct {
-	Tenant      string
-	Incarnation uint64
-	// Dir contains the tenant's blocks; see tsdb.BlocksIn.
-	Dir string
-	// Labels are the external labels with which the tenant's blocks are uploaded. They must not be
-	// empty.
-	Labels labels.Labels
-	// ReplicaLabel is the name of the label whose value is the cluster's ID.
-	ReplicaLabel string
-	// Adopted lists additional directories with blocks of this tenant that were taken over from
-	// nodes that have left the cluster. These blocks are uploaded too.
-	Adopted []AdoptedDir
-}
-
-// AdoptedDir is a directory of blocks that this node took over from a node that has left the
-// cluster.
-type AdoptedDir struct {
-	Dir string
-	// Check verifies the integrity of a block in this directory, instead of Config.Check. Required.
-	Check func(context.Context, ulid.ULID) error
-}
-
-// adoptedDir returns the directory that contains a block taken over from a former node, or nil if
-// the block is this node's own.
-func (s Source) adoptedDir(id ulid.ULID) *AdoptedDir {
-	for i, a := range s.Adopted {
-		if _, err := os.Stat(filepath.Join(a.Dir, id.String())); err == nil {
-			return &s.Adopted[i]
-		}
-	}
-	return nil
-}
-
-// dirs returns all local directories that contain the tenant's blocks.
-func (s Source) dirs() []string {
-	dirs := []string{s.Dir}
-	for _, a := range s.Adopted {
-		dirs = append(dirs, a.Dir)
-	}
-	return dirs
-}
 
 // list updates a tenant's waiting blocks, and marks those as shipped that need no upload.
 func (s *Shipper) list(ctx context.Context, state *sourceState, forced bool) (r result) {
@@ -123,7 +79,7 @@ func (s *Shipper) listDirs(ctx context.Context, state *sourceState) (f found, r 
 
 // skipUpload marks a block as shipped if it is empty, or if it was fetched with samples that the bucket
 // already has.
-func (s *Shipper) skipUpload(src Source, b blockdir.Block) error {
+func (s *Shipper) skipUpload(src layout.Source, b blockdir.Block) error {
 	e := Entry{Tenant: src.Tenant, Incarnation: src.Incarnation, Block: b.ULID, Fetched: s.shippedBySources(src, b), Verified: s.cfg.Now().UTC()}
 	switch {
 	case e.Fetched:
@@ -138,7 +94,7 @@ func (s *Shipper) skipUpload(src Source, b blockdir.Block) error {
 
 // shippedBySources reports whether a block was fetched from replicas that had already shipped its
 // samples to this node's bucket. If the node now uses a different bucket, the block must be uploaded.
-func (s *Shipper) shippedBySources(src Source, b blockdir.Block) bool {
+func (s *Shipper) shippedBySources(src layout.Source, b blockdir.Block) bool {
 	m := s.monitor()
 	e, _ := s.cfg.Ledger.entry(src.Tenant, src.Incarnation, b.ULID)
 	return m != nil && !e.Lost && b.ShippedTo(m.ID())
@@ -157,11 +113,11 @@ type found struct {
 
 // scan lists a tenant's finished local blocks. Unreadable blocks are reported in the error, and the
 // readable blocks are still returned.
-func scan(src Source, safe func(ulid.ULID) bool) (found, error) {
+func scan(src layout.Source, safe func(ulid.ULID) bool) (found, error) {
 	f := found{present: map[ulid.ULID]bool{}}
 	var blocks []blockdir.Block
 	var err, notRemoved error
-	for _, dir := range src.dirs() {
+	for _, dir := range src.Dirs() {
 		more, unread := tsdb.SelectBlocks(dir, func(id ulid.ULID) bool {
 			f.present[id] = true
 			return !safe(id)
@@ -184,8 +140,8 @@ func scan(src Source, safe func(ulid.ULID) bool) (found, error) {
 }
 
 // check verifies the integrity of a local block.
-func (s *Shipper) check(ctx context.Context, src Source, id ulid.ULID) error {
-	if a := src.adoptedDir(id); a != nil {
+func (s *Shipper) check(ctx context.Context, src layout.Source, id ulid.ULID) error {
+	if a := src.AdoptedDir(id); a != nil {
 		return a.Check(ctx, id)
 	}
 	if s.cfg.Check == nil {
@@ -216,8 +172,8 @@ const mtimeMargin = 2 * time.Second
 // undetected. The sum also detects a change made after the clock was set back.
 type changes struct{ sum, latest int64 }
 
-func lastChanges(src Source) (at changes) {
-	for _, dir := range append(src.dirs(), filepath.Join(src.Dir, tsdb.ArchiveName)) {
+func lastChanges(src layout.Source) (at changes) {
+	for _, dir := range append(src.Dirs(), filepath.Join(src.Dir, tsdb.ArchiveName)) {
 		if info, err := os.Stat(dir); err == nil {
 			changed := info.ModTime().UnixNano()
 			at = changes{at.sum + changed, max(at.latest, changed)}

@@ -11,6 +11,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/oklog/ulid/v2"
 
+	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/exported"
@@ -79,7 +80,7 @@ func (s *Shipper) updateWindows(state *sourceState) {
 	old := state.windows
 	state.windows = nil
 	for rest := state.pending; len(rest) > 0; {
-		w := Window{src.Tenant, src.Incarnation, floor(rest[0].MinTime), floor(rest[0].MinTime) + d}
+		w := layout.Window{Tenant: src.Tenant, Incarnation: src.Incarnation, MinTime: floor(rest[0].MinTime), MaxTime: floor(rest[0].MinTime) + d}
 		n := 0
 		for ; n < len(rest) && rest[n].MinTime < w.MaxTime; n++ { // a block from before a change of the block duration may extend the window
 			w.MaxTime = max(w.MaxTime, floor(rest[n].MaxTime-1)+d)
@@ -87,7 +88,7 @@ func (s *Shipper) updateWindows(state *sourceState) {
 		a := cmp.Or(old[w], &attempt{awaited: map[string]candidate{}})
 		a.blocks, a.due = n, slices.ContainsFunc(rest[:n], func(b blockdir.Block) bool { return s.cfg.isDue(b, w.MaxTime) })
 		if state.windows == nil {
-			state.windows = map[Window]*attempt{}
+			state.windows = map[layout.Window]*attempt{}
 		}
 		state.windows[w], rest = a, rest[n:]
 	}
@@ -96,7 +97,7 @@ func (s *Shipper) updateWindows(state *sourceState) {
 // candidate is a node that offers to build a window.
 type candidate struct {
 	node     string
-	window   Window
+	window   layout.Window
 	progress uint64
 	building bool
 }
@@ -123,7 +124,7 @@ func candidatesByTenant(offers map[string]Offer, bucket string) map[tsdb.Key][]c
 	for node, offer := range offers {
 		for _, w := range offer.Windows {
 			if offer.Bucket == bucket {
-				out[w.key()] = append(out[w.key()], candidate{node, w, offer.Progress, slices.Contains(offer.Building, w)})
+				out[w.Key()] = append(out[w.Key()], candidate{node, w, offer.Progress, slices.Contains(offer.Building, w)})
 			}
 		}
 	}
@@ -132,7 +133,7 @@ func candidatesByTenant(offers map[string]Offer, bucket string) map[tsdb.Key][]c
 
 // job is a window that this node may have to build.
 type job struct {
-	Window
+	layout.Window
 	*attempt
 	// waiting is the number of waiting blocks when the job became due.
 	waiting int
@@ -141,7 +142,7 @@ type job struct {
 	// overdue is true if the node no longer waits for another builder.
 	overdue bool
 	// filter holds the deletions that were final when the build started.
-	filter deletionFilter
+	filter layout.DeletionFilter
 	// names holds the names of the tenant's external labels.
 	names exported.Names
 	// announce records the IDs of all running jobs, and confirms that the tenant still exists.
@@ -153,7 +154,7 @@ type job struct {
 func (s *Shipper) dueJobs(state *sourceState, forced bool) (jobs []job, blocks int) {
 	s.statesMu.Lock()
 	defer s.statesMu.Unlock()
-	for _, w := range slices.SortedFunc(maps.Keys(state.windows), func(a, b Window) int { return cmp.Compare(a.MinTime, b.MinTime) }) {
+	for _, w := range slices.SortedFunc(maps.Keys(state.windows), func(a, b layout.Window) int { return cmp.Compare(a.MinTime, b.MinTime) }) {
 		if a := state.windows[w]; a.due || forced {
 			jobs, blocks = append(jobs, job{Window: w, attempt: a, waiting: a.blocks, forced: forced}), blocks+a.blocks
 		}
@@ -171,7 +172,7 @@ func (s *Shipper) isBuilder(j *job, others []candidate) bool {
 	first := self
 	standingBack := s.cfg.isImpaired() || (j.err != nil && time.Since(j.failedAt) < s.cfg.standBack())
 	for _, c := range others {
-		if c.window.overlaps(j.MinTime, j.MaxTime) && ((standingBack && first == self) || c.compare(first) < 0) {
+		if c.window.Overlaps(j.MinTime, j.MaxTime) && ((standingBack && first == self) || c.compare(first) < 0) {
 			first = c
 		}
 	}

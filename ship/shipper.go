@@ -19,6 +19,7 @@ import (
 	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/claim"
+	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/deleted"
@@ -43,13 +44,13 @@ type Config struct {
 	// BlockDuration is the length of a window. Default 2h.
 	BlockDuration time.Duration
 	// Sources lists the directories to ship from. It is called for each scan. Required.
-	Sources func() []Source
+	Sources func() []layout.Source
 	// Confirm checks that a tenant still exists before its new blocks are uploaded. After an error,
 	// the blocks wait for the next scan. If Confirm is nil, no check is made.
-	Confirm func(context.Context, Source) error
+	Confirm func(context.Context, layout.Source) error
 	// Check verifies a block before it is read, and when its meta.json cannot be read. After an
 	// error, the block is not shipped. If Check is nil, blocks are assumed to be intact.
-	Check func(context.Context, Source, ulid.ULID) error
+	Check func(context.Context, layout.Source, ulid.ULID) error
 	// AwaitsCut reports whether a tenant has samples up to maxt that are not in a block yet. It may be nil.
 	AwaitsCut func(key tsdb.Key, maxt int64) bool
 	// Form returns the form of new blocks: exported.Plain for one block per form, or the exported.Marked or
@@ -61,7 +62,7 @@ type Config struct {
 	Deletions func(tsdb.Key) deleted.Set
 	// Uploads records in the bucket which blocks this cluster created. If it is nil, the blocks of
 	// deleted tenants cannot be distinguished from other clusters' blocks.
-	Uploads *Uploads
+	Uploads *layout.Uploads
 	// Catalogue returns the current catalogue, or nil. Local blocks do not expire before the losses of one have been
 	// applied, nor while Claim allows no uploads. Damaged returns UploadReport.Damaged. All three may be nil.
 	Catalogue func() *catalogue.Catalogue
@@ -91,9 +92,9 @@ const (
 	// request latency, not bandwidth.
 	workers = 4
 
-	// forgetAfter is how old an entry in the upload ledger must be before it is dropped, if this node no
+	// ForgetAfter is how old an entry in the upload ledger must be before it is dropped, if this node no
 	// longer has the entry's tenant.
-	forgetAfter = 90 * 24 * time.Hour
+	ForgetAfter = 90 * 24 * time.Hour
 
 	// logFailureEvery is how often a lasting failure is logged.
 	logFailureEvery = 15 * time.Minute
@@ -105,13 +106,13 @@ type Shipper struct {
 	log *slog.Logger
 	m   *metrics
 
-	scanning semaphore                           // serializes scans
+	scanning layout.Semaphore                    // serializes scans
 	progress atomic.Uint64                       // see Offer.Progress
 	applied  atomic.Pointer[catalogue.Catalogue] // see UploadReport.AppliedMs
 	noting   sync.Mutex                          // orders Expect and Report
 
-	listing    semaphore    // held while a scan compares the ledger with the local blocks
-	installing sync.RWMutex // held for reading by Holding, which must list the inputs or the output of a local merge
+	listing    layout.Semaphore // held while a scan compares the ledger with the local blocks
+	installing sync.RWMutex     // held for reading by Holding, which must list the inputs or the output of a local merge
 
 	statesMu sync.Mutex // guards states, and the fields of each state up to unconfirmed
 	states   map[tsdb.Key]*sourceState
@@ -119,11 +120,11 @@ type Shipper struct {
 
 // sourceState is the state that the shipper keeps for one tenant between scans. Only scans change src.
 type sourceState struct {
-	src         Source
+	src         layout.Source
 	pending     []blockdir.Block // waiting blocks, oldest first
-	windows     map[Window]*attempt
-	building    Window // zero unless a window is being built
-	unconfirmed bool   // whether the last scan could not confirm that the tenant exists
+	windows     map[layout.Window]*attempt
+	building    layout.Window // zero unless a window is being built
+	unconfirmed bool          // whether the last scan could not confirm that the tenant exists
 
 	// listed holds the modification times of the tenant's directories when they were last
 	// listed. They are not listed again until they change, because there may be ten thousand, with two
@@ -137,8 +138,6 @@ type sourceState struct {
 	confirmed   []ulid.ULID // IDs that were recorded before the tenant's existence was last checked
 	confirmedAt time.Time
 }
-
-func (s Source) key() tsdb.Key { return tsdb.Key{Tenant: s.Tenant, Incarnation: s.Incarnation} }
 
 // New returns a Shipper for the given configuration.
 func New(cfg Config) *Shipper {
@@ -158,7 +157,7 @@ func New(cfg Config) *Shipper {
 	if cfg.Ledger != nil && cfg.Ledger.dropped > 0 {
 		cfg.Log.Warn("ledger had corrupt lines, shipping their blocks again", "lines", cfg.Ledger.dropped)
 	}
-	s := &Shipper{cfg: cfg, log: cfg.Log, scanning: newSemaphore(), listing: newSemaphore()}
+	s := &Shipper{cfg: cfg, log: cfg.Log, scanning: layout.NewSemaphore(), listing: layout.NewSemaphore()}
 	s.m = newMetrics(cfg.Reg, cfg.Ledger, s.pendingBlocks)
 	if m := s.monitor(); m != nil {
 		m.bind(cfg.Ledger)
@@ -253,10 +252,10 @@ func (s *Shipper) newRound(ctx context.Context, forced bool) *round {
 // once is like sync.OnceValue, but concurrent callers wait on a channel, so that the virtual clock of
 // testing/synctest advances while f waits for the network.
 func once[T any](f func() T) func() T {
-	lock, value := newSemaphore(), sync.OnceValue(f)
+	lock, value := layout.NewSemaphore(), sync.OnceValue(f)
 	return func() T {
 		lock <- struct{}{}
-		defer lock.release()
+		defer lock.Release()
 		return value()
 	}
 }
@@ -272,16 +271,16 @@ func eachTenant(n int, f func(i int)) {
 }
 
 // listAll applies new losses, updates the waiting blocks of all tenants, and forgets the blocks that are gone.
-func (s *Shipper) listAll(ctx context.Context, forced bool) ([]Source, []result, scanErrors) {
+func (s *Shipper) listAll(ctx context.Context, forced bool) ([]layout.Source, []result, scanErrors) {
 	s.listing <- struct{}{}
-	defer s.listing.release()
+	defer s.listing.Release()
 	listed := s.newCatalogue() // before the sources, which are complete once there is a catalogue
 	sources := s.cfg.Sources()
 	s.keepStates(sources)
 	var errs scanErrors
-	errs.add(s.applyLosses(listed))
+	errs.add(s.ApplyLosses(listed))
 	results := make([]result, len(sources))
-	eachTenant(len(sources), func(i int) { results[i] = s.list(ctx, s.states[sources[i].key()], forced) })
+	eachTenant(len(sources), func(i int) { results[i] = s.list(ctx, s.states[sources[i].Key()], forced) })
 	if listed != nil && len(errs) == 0 {
 		s.applied.Store(listed)
 	}
@@ -292,10 +291,10 @@ func (s *Shipper) listAll(ctx context.Context, forced bool) ([]Source, []result,
 // scanAll lists the blocks of all tenants, and then builds windows: all of them if forced is true, and
 // otherwise the due windows for which this node is the builder.
 func (s *Shipper) scanAll(ctx context.Context, forced bool) (int, error) {
-	if err := s.scanning.acquire(ctx); err != nil {
+	if err := s.scanning.Acquire(ctx); err != nil {
 		return 0, err
 	}
-	defer s.scanning.release()
+	defer s.scanning.Release()
 	began := time.Now()
 	sources, results, errs := s.listAll(ctx, forced)
 	errs.add(os.RemoveAll(s.scratchDir())) // a crash may have left a block
@@ -315,7 +314,7 @@ func (s *Shipper) scanAll(ctx context.Context, forced bool) (int, error) {
 	round := s.newRound(begin, forced)
 	eachTenant(len(sources), func(i int) {
 		if begin.Err() == nil {
-			s.shipTenant(begin, work, s.states[sources[i].key()], round, &results[i])
+			s.shipTenant(begin, work, s.states[sources[i].Key()], round, &results[i])
 		}
 		if results[i].timedOut {
 			halt()
@@ -343,9 +342,9 @@ func (s *Shipper) scanAll(ctx context.Context, forced bool) (int, error) {
 	}
 	errs.add(ctx.Err())
 	if m := s.monitor(); m != nil && ctx.Err() == nil {
-		var failed bucketError
+		var failed layout.BucketError
 		errors.As(errs, &failed)
-		m.note(&m.blockErr, m.Explain(failed.error))
+		m.note(&m.blockErr, m.Explain(failed.Err))
 	}
 	s.m.duration.Observe(time.Since(began).Seconds())
 	if len(errs) > 0 {
@@ -387,10 +386,10 @@ func (s *Shipper) pendingBlocks() (n int, oldest int64) {
 }
 
 // keepStates drops the scan state and metrics of tenants that this node no longer has.
-func (s *Shipper) keepStates(sources []Source) {
+func (s *Shipper) keepStates(sources []layout.Source) {
 	states, tenants := make(map[tsdb.Key]*sourceState, len(sources)), map[string]bool{}
 	for _, src := range sources {
-		states[src.key()] = cmp.Or(s.states[src.key()], &sourceState{})
+		states[src.Key()] = cmp.Or(s.states[src.Key()], &sourceState{})
 		tenants[src.Tenant] = true
 	}
 	for key := range s.states {
@@ -401,7 +400,7 @@ func (s *Shipper) keepStates(sources []Source) {
 	s.statesMu.Lock()
 	defer s.statesMu.Unlock()
 	for _, src := range sources {
-		states[src.key()].src = src
+		states[src.Key()].src = src
 	}
 	s.states = states
 }
@@ -422,13 +421,13 @@ func (r *result) fail(err error) {
 }
 
 // forgetGone removes blocks that no longer exist from the ledger.
-func (s *Shipper) forgetGone(sources []Source, results []result) error {
+func (s *Shipper) forgetGone(sources []layout.Source, results []result) error {
 	scanned := make(map[tsdb.Key]map[ulid.ULID]bool, len(sources))
 	for i, src := range sources {
-		scanned[src.key()] = results[i].present
+		scanned[src.Key()] = results[i].present
 	}
 	s.cfg.Ledger.resetFutureTimes(s.cfg.Now())
-	old := s.cfg.Now().Add(-forgetAfter)
+	old := s.cfg.Now().Add(-ForgetAfter)
 	return s.cfg.Ledger.Forget(func(e Entry) bool {
 		if e.Upload != nil {
 			return s.mayForget(e)

@@ -40,7 +40,7 @@ func (s *Shipper) shipTenant(ctx, work context.Context, state *sourceState, roun
 	}
 	var jobs []job
 	for _, j := range due {
-		if s.isBuilder(&j, round.candidates(j.key())) {
+		if s.isBuilder(&j, round.candidates(j.Key())) {
 			s.assignID(j)
 			jobs = append(jobs, j)
 		} else {

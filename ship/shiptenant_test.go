@@ -1,4 +1,4 @@
-package ship
+package ship_test
 
 import (
 	"context"
@@ -8,23 +8,26 @@ import (
 
 	"github.com/oklog/ulid/v2"
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/ship/layout"
+	"github.com/muster-metrics/muster/ship/shiptest"
 )
 
 func TestAnUploadsIDIsNotOlderThanItsLocalBlocks(t *testing.T) {
-	b := newBed(t, "a")
+	b := shiptest.NewBed(t, "a")
 	var ids []ulid.ULID
-	b.shipper.cfg.NewID = func(now time.Time) ulid.ULID {
+	b.Shipper.Config().NewID = func(now time.Time) ulid.ULID {
 		ids = append(ids, ulid.MustNewDefault(now))
 		return ids[len(ids)-1]
 	}
-	b.shipper.cfg.Confirm = func(context.Context, Source) error { return errors.New("no leader") }
-	writeBlock(t, b.sources[0].Dir, 0, 1)
+	b.Shipper.Config().Confirm = func(context.Context, layout.Source) error { return errors.New("no leader") }
+	shiptest.WriteBlock(t, b.Sources[0].Dir, 0, 1)
 	for range 2 {
-		_, _ = b.shipper.Sync(t.Context())
+		_, _ = b.Shipper.Sync(t.Context())
 		require.Len(t, ids, 1)
 	}
-	b.shipper.cfg.Confirm = nil
-	writeBlock(t, b.sources[0].Dir, 0, 2)
-	b.sync(t)
-	require.Equal(t, ids[1:], blocksOf(t, b.root))
+	b.Shipper.Config().Confirm = nil
+	shiptest.WriteBlock(t, b.Sources[0].Dir, 0, 2)
+	b.Sync(t)
+	require.Equal(t, ids[1:], shiptest.BlocksOf(t, b.Root))
 }

@@ -1,4 +1,4 @@
-package ship
+package ship_test
 
 import (
 	"context"

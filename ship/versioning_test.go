@@ -1,4 +1,4 @@
-package ship
+package ship_test
 
 import (
 	"bytes"
@@ -22,8 +22,13 @@ import (
 
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/scripts/testkit/miniotest"
+	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/layout"
+	"github.com/muster-metrics/muster/ship/listing"
+	"github.com/muster-metrics/muster/ship/shiptest"
+	"github.com/muster-metrics/muster/ship/shiptest/jobtest"
 )
 
 // bucketChecks must pass with and without versioning.
@@ -69,10 +74,10 @@ func deleteAll(t *testing.T, b objstore.Bucket, dir string) {
 }
 
 func checkDeletedBlock(t *testing.T, objects objstore.Bucket) {
-	b, p := purging(t)
-	b.bucket.Bucket = withDocumentedPolicy(t, objects)
-	writeBlock(t, b.sources[0].Dir, 0, 1)
-	b.sync(t)
+	b, p := jobtest.Purging(t)
+	b.Bucket.Bucket = withDocumentedPolicy(t, objects)
+	shiptest.WriteBlock(t, b.Sources[0].Dir, 0, 1)
+	b.Sync(t)
 	list := func() []catalogue.Block {
 		require.NoError(t, p.Inventory.List(t.Context()))
 		require.NoError(t, p.Inventory.Count(t.Context()))
@@ -80,37 +85,37 @@ func checkDeletedBlock(t *testing.T, objects objstore.Bucket) {
 	}
 	require.Len(t, list(), 1)
 	deleteAll(t, objects, list()[0].ID.String())
-	purged, err := p.Mark(t.Context(), Purge{Tenant: "a", Through: 7}, nil)
+	purged, err := p.Mark(t.Context(), listing.Purge{Tenant: "a", Through: 7}, nil)
 	require.NoError(t, err)
 	require.Zero(t, purged.Marked, "an empty directory gets no mark")
 
-	b.bucket.refuse = func(string, string) error { return errDenied } // an empty directory costs no read
+	b.Bucket.Refuse = func(string, string) error { return errDenied } // an empty directory costs no read
 	require.Empty(t, list())
 
 	deleteAll(t, objects, "")
-	require.ErrorIs(t, b.monitor(t, objects).Probe(t.Context()), errOtherBucket, "an emptied bucket does not have the node's blocks")
+	require.ErrorIs(t, b.Monitor(t, objects).Probe(t.Context()), ship.ErrOtherBucket, "an emptied bucket does not have the node's blocks")
 }
 
 func checkUploads(t *testing.T, objects objstore.Bucket) {
-	b := newBed(t, "a")
-	m := b.monitor(t, withDocumentedPolicy(t, objects))
-	uploads := &Uploads{Bucket: m, Cluster: func() string { return "c1" }, Store: "s1"}
-	b.shipper.cfg.Uploads = uploads
-	p, src, ids := &Purger{Bucket: m, Uploads: uploads}, b.sources[0], map[ulid.ULID]bool{}
+	b := shiptest.NewBed(t, "a")
+	m := b.Monitor(t, withDocumentedPolicy(t, objects))
+	uploads := &layout.Uploads{Bucket: m, Cluster: func() string { return "c1" }, Store: "s1"}
+	b.Shipper.Config().Uploads = uploads
+	p, src, ids := &listing.Purger{Bucket: m, Uploads: uploads}, b.Sources[0], map[ulid.ULID]bool{}
 	for range rewrites {
 		require.NoError(t, m.Probe(t.Context()))
-		_, err := p.bucketTime(t.Context())
+		_, err := p.BucketTime(t.Context())
 		require.NoError(t, err)
 		id := ulid.Make()
 		ids[id] = true
 		require.NoError(t, uploads.Note(t.Context(), src, nil, []ulid.ULID{id}))
 		require.NoError(t, failure(m))
 	}
-	known, err := uploads.of(t.Context(), "a", 7)
+	known, err := uploads.Of(t.Context(), "a", 7)
 	require.NoError(t, err)
-	require.Equal(t, ids, known.ended)
-	writeBlock(t, src.Dir, 0, 1)
-	require.Equal(t, 1, b.sync(t))
+	require.Equal(t, ids, known.Ended)
+	shiptest.WriteBlock(t, src.Dir, 0, 1)
+	require.Equal(t, 1, b.Sync(t))
 	require.Empty(t, namesIn(t, objects, "muster/probe/"))
 	require.NoError(t, uploads.Forget(t.Context(), "a", 7))
 }
@@ -133,24 +138,24 @@ func checkCatalogue(t *testing.T, objects objstore.Bucket) {
 }
 
 func checkErasure(t *testing.T, objects objstore.Bucket) {
-	b := newEraseBed(t)
-	b.bucket.Bucket = withDocumentedPolicy(t, objects)
-	require.NoError(t, objects.Upload(t.Context(), identityPrefix+"b"+markerSuffix, strings.NewReader(markerText)))
-	original := b.put(secretBlock(t, false))
-	require.Equal(t, 1, b.erase(secretDeletion).Rewritten)
+	b := jobtest.NewEraseBed(t)
+	b.Bucket.Bucket = withDocumentedPolicy(t, objects)
+	require.NoError(t, objects.Upload(t.Context(), layout.IdentityPrefix+"b"+layout.MarkerSuffix, strings.NewReader(layout.MarkerText)))
+	original := b.Put(shiptest.SecretBlock(t, false))
+	require.Equal(t, 1, b.Erase(shiptest.SecretDeletion).Rewritten)
 	deleteAll(t, objects, original.String())
-	require.True(t, b.erase(secretDeletion).Proves(secretDeletion))
-	require.NotEqual(t, original, b.onlyLive().ID)
+	require.True(t, b.Erase(shiptest.SecretDeletion).Proves(shiptest.SecretDeletion))
+	require.NotEqual(t, original, b.OnlyLive().ID)
 }
 
 // checkLargeFile uploads several parts from a stream, like an import, and from a file.
 func checkLargeFile(t *testing.T, objects objstore.Bucket) {
 	const size = 129 << 20
-	want, path := make([]byte, size), filepath.Join(t.TempDir(), indexName)
+	want, path := make([]byte, size), filepath.Join(t.TempDir(), layout.IndexName)
 	rand.Read(want)
-	require.NoError(t, objects.Upload(t.Context(), "a/index", &streamedFile{io.LimitedReader{R: bytes.NewReader(want), N: size}, size}))
+	require.NoError(t, objects.Upload(t.Context(), "a/index", &layout.StreamedFile{LimitedReader: io.LimitedReader{R: bytes.NewReader(want), N: size}, Size: size}))
 	require.NoError(t, bucket.Download(t.Context(), objects, "a/index", path))
-	require.NoError(t, uploadFile(t.Context(), objects, filesIn(filepath.Dir(path)), File{RelPath: filepath.Base(path)}, "b/index"))
+	require.NoError(t, layout.UploadFile(t.Context(), objects, layout.FilesIn(filepath.Dir(path)), layout.File{RelPath: filepath.Base(path)}, "b/index"))
 	require.NoError(t, bucket.Download(t.Context(), objects, "b/index", path))
 	got, err := os.ReadFile(path)
 	require.NoError(t, err)
@@ -171,8 +176,8 @@ func TestNodesFollowTheCatalogueBeyondALimitOnVersionsAndBack(t *testing.T) {
 		for range 4 {
 			publish()
 		}
-		clear(objects.versions)                     // a lifecycle rule expires the old versions
-		lister.Bucket = forbiddenDeletions{objects} // like a crash before the deletion of the overflow object
+		clear(objects.versions)                             // a lifecycle rule expires the old versions
+		lister.Bucket = forbiddenDeletions{Bucket: objects} // like a crash before the deletion of the overflow object
 		publish()
 		lister.Bucket = objects
 		publish()
@@ -187,20 +192,20 @@ func (forbiddenDeletions) Delete(context.Context, string) error { return errDeni
 // Another object store may report its limit with an error that muster does not recognize.
 func TestTestWritesAndRecordsStayBelowAThousandVersions(t *testing.T) {
 	objects, kept := newVersionedBucket(math.MaxInt), objstore.NewInMemBucket()
-	m, undeleting := Monitor(objects, "probe"), Monitor(forbiddenDeletions{kept}, "probe")
-	uploads := &Uploads{Bucket: objects, Cluster: func() string { return "c" }, Store: "s" + importInfix}
+	m, undeleting := ship.Monitor(objects, "probe"), ship.Monitor(forbiddenDeletions{Bucket: kept}, "probe")
+	uploads := &layout.Uploads{Bucket: objects, Cluster: func() string { return "c" }, Store: "s" + layout.ImportInfix}
 	const blocks = 510
 	for range blocks {
 		require.NoError(t, m.Probe(t.Context()))
 		require.NoError(t, undeleting.Probe(t.Context()))
 		ids := []ulid.ULID{ulid.Make()}
-		require.NoError(t, uploads.Note(t.Context(), importTarget.Source(), nil, ids))
-		require.NoError(t, uploads.Note(t.Context(), importTarget.Source(), ids, nil))
+		require.NoError(t, uploads.Note(t.Context(), shiptest.ImportTarget.Source(), nil, ids))
+		require.NoError(t, uploads.Note(t.Context(), shiptest.ImportTarget.Source(), ids, nil))
 	}
 	require.Less(t, slices.Max(slices.Collect(maps.Values(objects.versions))), 1000)
 	require.Len(t, kept.Objects(), 1)
-	known, err := uploads.of(t.Context(), "a", 1)
+	known, err := uploads.Of(t.Context(), "a", 1)
 	require.NoError(t, err)
-	require.Len(t, known.imported, blocks)
-	require.Empty(t, known.uploading)
+	require.Len(t, known.Imported, blocks)
+	require.Empty(t, known.Uploading)
 }

@@ -1,10 +1,10 @@
 package admin
 
-import "github.com/muster-metrics/muster/ship"
+import "github.com/muster-metrics/muster/ship/rewrite"
 
 // Erasures lists the tenants whose blocks `muster bucket erase` searches.
 type Erasures struct {
-	Tenants []ship.Erasure `json:"tenants"`
+	Tenants []rewrite.Erasure `json:"tenants"`
 	// Revision is the revision of the control state that the list describes.
 	Revision uint64 `json:"revision"`
 }

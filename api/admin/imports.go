@@ -5,7 +5,8 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/importer"
+	"github.com/muster-metrics/muster/ship/layout"
 )
 
 // ImportBlockRoute receives a block of any size.
@@ -16,22 +17,22 @@ const UndoImportRoute = "POST /api/v1/imports/{id}/runs/{number}/undo"
 
 // ImportListing describes a tenant after a new listing of the bucket. Times are Unix milliseconds.
 type ImportListing struct {
-	Target   ship.ImportTarget `json:"target"`
-	ListedMs int64             `json:"listed_ms"`
+	Target   layout.ImportTarget `json:"target"`
+	ListedMs int64               `json:"listed_ms"`
 	// ExpiredMs is the time by which a block must end to be past the bucket retention, or 0.
 	ExpiredMs int64 `json:"expired_ms"`
-	// Present is the result of ship.Importer.Present.
+	// Present is the result of importer.Importer.Present.
 	Present map[string][2]int64 `json:"present"`
-	// UndoableKeys is the result of ship.Importer.Undoable.
+	// UndoableKeys is the result of importer.Importer.Undoable.
 	UndoableKeys map[string]uint64 `json:"undoable_keys,omitempty"`
-	// FirstImports is the result of ship.Importer.FirstImports.
+	// FirstImports is the result of importer.Importer.FirstImports.
 	FirstImports map[string]uint64 `json:"first_imports,omitempty"`
 	// Losses holds the tenant's damaged blocks, and the missing blocks that are neither withdrawn nor being restored.
 	Losses []LostBlock `json:"losses,omitempty"`
 	// Deletions are at least as recent as Target.
-	Deletions ship.Deletions `json:"deletions,omitempty"`
-	// Expiring is the result of ship.ExpiringOf.
-	Expiring ship.Deletions `json:"expiring,omitempty"`
+	Deletions layout.Deletions `json:"deletions,omitempty"`
+	// Expiring is the result of layout.ExpiringOf.
+	Expiring layout.Deletions `json:"expiring,omitempty"`
 	// Undoable is true if the cluster numbers its imports.
 	Undoable bool `json:"undoable,omitzero"`
 }
@@ -48,7 +49,7 @@ type Imports struct {
 
 // Import is an entry of Imports.
 type Import struct {
-	ship.Import
+	importer.Import
 	// By is the actor of the import's event, as long as that is kept.
 	By string `json:"by,omitempty"`
 }

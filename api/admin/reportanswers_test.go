@@ -11,7 +11,9 @@ import (
 	"github.com/muster-metrics/muster/api/prom"
 	"github.com/muster-metrics/muster/api/stats"
 	"github.com/muster-metrics/muster/api/usage"
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/importer"
+	"github.com/muster-metrics/muster/ship/layout"
+	"github.com/muster-metrics/muster/ship/rewrite"
 )
 
 func TestReportsFitOpenAPI(t *testing.T) {
@@ -42,13 +44,13 @@ func TestReportsFitOpenAPI(t *testing.T) {
 		"GET /api/v1/imports/{id}":          admin.ImportProgress{Warnings: missing},
 		"POST /api/v1/imports/{id}":         admin.ImportListing{Undoable: true, Present: map[string][2]int64{"0123456789ab": {1, 2}}},
 		admin.ImportBlockRoute:              admin.ImportedBlock{},
-		"GET /api/v1/imports":               admin.Imports{Imports: []admin.Import{{Import: ship.Import{State: ship.ImportMerged, MergedInto: "x"}, By: "bob"}}},
+		"GET /api/v1/imports":               admin.Imports{Imports: []admin.Import{{Import: importer.Import{State: importer.ImportMerged, MergedInto: "x"}, By: "bob"}}},
 		"POST /api/v1/imports/{id}/runs":    admin.StartedImport{},
 		admin.LostBlocksRoute:               admin.LostBlocks{Blocks: []admin.LostBlock{{State: "lost", Damage: "x"}}},
 		admin.WithdrawLossRoute:             admin.LostBlocks{Blocks: []admin.LostBlock{}, DryRun: true},
 		admin.TakeOverRoute:                 admin.TakeOver{Other: "x", OtherAlive: true, DryRun: true},
 		admin.UndoImportRoute:               admin.UndoneImport{},
-		"GET /api/v1/erasures":              admin.Erasures{Tenants: []ship.Erasure{{Instance: 1, Copies: []int64{2}, Target: ship.ImportTarget{LastFinal: 1, BlockForms: true}, Deletions: ship.Deletions{{Selectors: [][]ship.Matcher{{{}}}}}}}},
+		"GET /api/v1/erasures":              admin.Erasures{Tenants: []rewrite.Erasure{{Instance: 1, Copies: []int64{2}, Target: layout.ImportTarget{LastFinal: 1, BlockForms: true}, Deletions: layout.Deletions{{Selectors: [][]layout.Matcher{{{}}}}}}}},
 		"POST /api/v1/erasures/{id}":        admin.ErasureReport{Erased: []uint64{1}},
 		"GET /api/v1/usage":                 usage.List{Tenants: []usage.Tenant{one}, Missing: missing},
 		"GET /api/v1/tenants/{id}/metrics": usage.Metrics{

@@ -9,9 +9,10 @@ import (
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
-	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/claim"
+	"github.com/muster-metrics/muster/ship/layout"
+	"github.com/muster-metrics/muster/ship/rewrite"
 )
 
 // erasableState returns a control state that the leader has confirmed. The tenant must exist, unless it is "".
@@ -39,11 +40,11 @@ func (h *handlers) tenants(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := admin.Erasures{Tenants: []ship.Erasure{}, Revision: st.Revision()}
+	out := admin.Erasures{Tenants: []rewrite.Erasure{}, Revision: st.Revision()}
 	isWanted := func(d *clusterpb.SeriesDeletion) bool { return id != "" || d.GetBucketErasedMs() == 0 }
 	st.WalkTenantsWithData(func(t *clusterpb.Tenant) {
 		if (id == "" || id == t.GetId()) && slices.ContainsFunc(t.GetDeletions().GetRecords(), isWanted) {
-			out.Tenants = append(out.Tenants, ship.ErasureOf(st, t, h.Bucket.ID(), h.Catalogue.Latest()))
+			out.Tenants = append(out.Tenants, rewrite.ErasureOf(st, t, h.Bucket.ID(), h.Catalogue.Latest()))
 		}
 	})
 	return out, nil
@@ -68,7 +69,7 @@ func (h *handlers) finish(r *http.Request) (any, error) {
 	if err := h.publish(ctx, id); err != nil {
 		return nil, err
 	}
-	for _, d := range ship.DeletionsOf(st.TenantWithData(id)) {
+	for _, d := range layout.DeletionsOf(st.TenantWithData(id)) {
 		if err := d.CheckLosses(st, h.Catalogue.Latest().LossesOf(id)); err != nil && slices.Contains(report.Erased, d.ID) {
 			return nil, admin.Conflict(err.Error(), "see `muster cluster status`, and repeat the command")
 		}

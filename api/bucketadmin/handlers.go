@@ -16,6 +16,8 @@ import (
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/claim"
 	"github.com/muster-metrics/muster/ship/cleaner"
+	"github.com/muster-metrics/muster/ship/importer"
+	"github.com/muster-metrics/muster/ship/layout"
 )
 
 const (
@@ -41,21 +43,21 @@ type Config struct {
 	ReadTimeout time.Duration
 	// Bucket, Uploads, Claim, Shipper and Catalogue are nil without a bucket, and History if there is no Store Gateway either.
 	Bucket    *ship.MonitoredBucket
-	Uploads   *ship.Uploads
+	Uploads   *layout.Uploads
 	Claim     *claim.Keeper
 	Shipper   *ship.Shipper
 	Catalogue *catalogue.Cache
 	History   *history.Client
 	Cleaner   *cleaner.Cleaner
 	// ConfirmUpload checks with the leader that a tenant may upload.
-	ConfirmUpload func(context.Context, ship.Source) error
+	ConfirmUpload func(context.Context, layout.Source) error
 	Now           func() time.Time
 	Log           *slog.Logger
 }
 
 type handlers struct {
 	Config
-	importer *ship.Importer // nil without a bucket
+	importer *importer.Importer // nil without a bucket
 	check    fanout.Call[importCheck, admin.ImportProgress]
 }
 
@@ -63,7 +65,7 @@ type handlers struct {
 func New(cfg Config) map[string]admin.Handler {
 	h := &handlers{Config: cfg}
 	if cfg.Uploads != nil {
-		h.importer = ship.NewImporter(*cfg.Uploads, h.confirm, cfg.Now)
+		h.importer = importer.NewImporter(*cfg.Uploads, h.confirm, cfg.Now)
 	}
 	h.check = fanout.Handle(cfg.Members, "import", h.localProgress).Within(importCheckTimeout)
 	return map[string]admin.Handler{
@@ -91,7 +93,7 @@ func (h *handlers) confirmedState(ctx context.Context) (*state.State, error) {
 	return h.Cluster.State(), nil
 }
 
-// relist publishes a new catalogue and passes it to use. It starts again if either returns ship.ErrRelist.
+// relist publishes a new catalogue and passes it to use. It starts again if either returns layout.ErrRelist.
 // Members stop trusting older catalogues for the announced tenant, which may be "".
 func (h *handlers) relist(ctx context.Context, announced string, use func(*catalogue.Catalogue) error) (err error) {
 	for range maxRelists {
@@ -100,7 +102,7 @@ func (h *handlers) relist(ctx context.Context, announced string, use func(*catal
 		if err == nil {
 			err = use(h.Catalogue.Latest())
 		}
-		if !errors.Is(err, ship.ErrRelist) {
+		if !errors.Is(err, layout.ErrRelist) {
 			break
 		}
 	}

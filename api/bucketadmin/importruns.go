@@ -11,13 +11,14 @@ import (
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
-	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/claim"
+	"github.com/muster-metrics/muster/ship/importer"
+	"github.com/muster-metrics/muster/ship/layout"
 )
 
 // record commits the event of a new import or of an undo, and returns its revision.
-func (h *handlers) record(r *http.Request, to ship.ImportTarget, undo uint64) (uint64, error) {
+func (h *handlers) record(r *http.Request, to layout.ImportTarget, undo uint64) (uint64, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), time.Minute)
 	defer cancel()
 	command := admin.CommandOf(r)
@@ -43,14 +44,14 @@ func (h *handlers) begin(r *http.Request) (any, error) {
 }
 
 // importerFor applies the parameters of a block's upload.
-func (h *handlers) importerFor(r *http.Request, tenant string) (*ship.Importer, error) {
+func (h *handlers) importerFor(r *http.Request, tenant string) (*importer.Importer, error) {
 	st, query := h.Cluster.State(), r.URL.Query()
 	number, err := strconv.ParseUint(query.Get("import"), 10, 64)
 	if query.Has("import") && (err != nil || number > st.Revision()) {
 		return nil, admin.BadInput("import", "import: want the number of an import of tenant %s", tenant)
 	}
 	var filtered []uint64
-	for _, d := range ship.DeletionsOf(st.Tenant(tenant)) {
+	for _, d := range layout.DeletionsOf(st.Tenant(tenant)) {
 		if number == 0 && d.Final != 0 { // the client does not say which deletions matched
 			filtered = append(filtered, d.LossID())
 		}
@@ -98,7 +99,7 @@ func (h *handlers) imports(r *http.Request) (any, error) {
 			if st.Tenant(id) == nil {
 				continue
 			}
-			all, err := h.importer.Imports(ctx, latest, ship.ImportTargetOf(st, st.Tenant(id)))
+			all, err := h.importer.Imports(ctx, latest, layout.ImportTargetOf(st, st.Tenant(id)))
 			if err != nil {
 				return err
 			}
@@ -112,8 +113,8 @@ func (h *handlers) imports(r *http.Request) (any, error) {
 }
 
 // findImport returns an import as of a new listing.
-func (h *handlers) findImport(ctx context.Context, of ship.ImportTarget, number uint64, announced string) (*ship.Import, error) {
-	var all []*ship.Import
+func (h *handlers) findImport(ctx context.Context, of layout.ImportTarget, number uint64, announced string) (*importer.Import, error) {
+	var all []*importer.Import
 	err := h.relist(ctx, announced, func(latest *catalogue.Catalogue) (err error) {
 		all, err = h.importer.Imports(ctx, latest, of)
 		return err
@@ -121,7 +122,7 @@ func (h *handlers) findImport(ctx context.Context, of ship.ImportTarget, number 
 	if err != nil {
 		return nil, err
 	}
-	i := slices.IndexFunc(all, func(one *ship.Import) bool { return one.Number == number })
+	i := slices.IndexFunc(all, func(one *importer.Import) bool { return one.Number == number })
 	if i < 0 {
 		return nil, admin.MissingFrom("muster bucket imports", "tenant %s has no import %d", of.Tenant, number)
 	}
@@ -148,7 +149,7 @@ func (h *handlers) undo(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if one.State == ship.ImportMerged {
+	if one.State == importer.ImportMerged {
 		return nil, admin.Conflict(fmt.Sprintf("import %d cannot be undone: a compaction has merged its samples with others in block %s", number, one.MergedInto), mergedAdvice)
 	}
 	out := admin.UndoneImport{Tenant: of.Tenant, Number: number, DryRun: dry, Marked: one.Removable()}
@@ -167,7 +168,7 @@ func (h *handlers) undo(r *http.Request) (any, error) {
 }
 
 // remove marks an import's blocks until all live members have a catalogue without them.
-func (h *handlers) remove(ctx context.Context, of ship.ImportTarget, one *ship.Import) error {
+func (h *handlers) remove(ctx context.Context, of layout.ImportTarget, one *importer.Import) error {
 	number := one.Number
 	unfinished := func(cause error) error {
 		return admin.Conflict(fmt.Sprintf("the undo of import %d is not finished: %v", number, cause), "repeat the command")
@@ -183,10 +184,10 @@ func (h *handlers) remove(ctx context.Context, of ship.ImportTarget, one *ship.I
 		}
 		waiting = h.spreadCatalogue(ctx)
 		switch {
-		case one.State == ship.ImportMerged:
+		case one.State == importer.ImportMerged:
 			return admin.Conflict(fmt.Sprintf("import %d is only partly undone: a running compaction has merged some of its samples with others in block %s", number, one.MergedInto), mergedAdvice)
-		case one.State != ship.ImportUndone:
-			waiting = ship.ErrRelist
+		case one.State != importer.ImportUndone:
+			waiting = layout.ErrRelist
 		case waiting == nil:
 			return nil
 		}

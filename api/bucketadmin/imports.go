@@ -18,8 +18,9 @@ import (
 	"github.com/muster-metrics/muster/api/history"
 	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/state"
-	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/importer"
+	"github.com/muster-metrics/muster/ship/layout"
 )
 
 // maxPurgeWait is how long an upload waits for the deletion marks of a former tenant of the same name.
@@ -33,7 +34,7 @@ type importCheck struct {
 }
 
 // target looks up a tenant in a control state that the leader has confirmed.
-func (h *handlers) target(ctx context.Context, id string) (none ship.ImportTarget, _ error) {
+func (h *handlers) target(ctx context.Context, id string) (none layout.ImportTarget, _ error) {
 	st, err := h.confirmedState(ctx)
 	switch {
 	case err != nil:
@@ -43,14 +44,14 @@ func (h *handlers) target(ctx context.Context, id string) (none ship.ImportTarge
 	case h.importer == nil:
 		return none, h.errNoBucket()
 	}
-	return ship.ImportTargetOf(st, st.Tenant(id)), nil
+	return layout.ImportTargetOf(st, st.Tenant(id)), nil
 }
 
 func (h *handlers) errNoBucket() error {
 	return admin.Conflict(h.Node+" has no bucket to import into", "start the nodes with --objstore.config-file")
 }
 
-func (h *handlers) confirm(ctx context.Context, want ship.ImportTarget) error {
+func (h *handlers) confirm(ctx context.Context, want layout.ImportTarget) error {
 	for began := time.Now(); time.Since(began) < maxPurgeWait && ctx.Err() == nil; time.Sleep(time.Second) {
 		if p := h.Cluster.State().Purge(want.Tenant); p == nil || p.GetMarkedMs() != 0 {
 			break
@@ -82,8 +83,8 @@ func (h *handlers) list(r *http.Request) (any, error) {
 		return nil, err
 	}
 	st := h.Cluster.State()
-	out.Deletions = ship.DeletionsOf(st.Tenant(id))
-	out.Expiring = ship.ExpiringOf(st.Tenant(id), h.Now().UnixMilli())
+	out.Deletions = layout.DeletionsOf(st.Tenant(id))
+	out.Expiring = layout.ExpiringOf(st.Tenant(id), h.Now().UnixMilli())
 	out.Undoable = st.Supports(state.ImportEvents)
 	out.ExpiredMs = st.BucketLimit(st.Tenant(id), h.Now().UnixMilli())
 	if out.FirstImports, err = h.importer.FirstImports(ctx, id); err != nil {
@@ -107,15 +108,15 @@ func (h *handlers) receive(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	importer, err := h.importerFor(r, to.Tenant)
+	receiver, err := h.importerFor(r, to.Tenant)
 	if err != nil {
 		return nil, err
 	}
-	id, err := importer.Receive(r.Context(), to.Tenant, r.Body)
-	if errors.Is(err, ship.ErrImportUndone) {
+	id, err := receiver.Receive(r.Context(), to.Tenant, r.Body)
+	if errors.Is(err, importer.ErrImportUndone) {
 		return nil, admin.Conflict(err.Error(), "see `muster cluster events`, or repeat the command to start a new import")
 	}
-	if errors.Is(err, ship.ErrBadImport) {
+	if errors.Is(err, importer.ErrBadImport) {
 		return nil, admin.BadInput("body", "%v", err)
 	} else if err == nil {
 		h.Log.Info("imported a block", "tenant", to.Tenant, "block", id.String(), "actor", admin.CallerName(r))
@@ -125,7 +126,7 @@ func (h *handlers) receive(r *http.Request) (any, error) {
 }
 
 // expect makes the next listing miss an imported block that it does not find.
-func (h *handlers) expect(ctx context.Context, to ship.ImportTarget, id ulid.ULID) error {
+func (h *handlers) expect(ctx context.Context, to layout.ImportTarget, id ulid.ULID) error {
 	m, err := catalogue.ReadMeta(ctx, h.Bucket, id, to.Labels)
 	if err != nil {
 		return err

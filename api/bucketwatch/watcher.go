@@ -21,11 +21,11 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/proto/clusterpb"
-	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/claim"
 	"github.com/muster-metrics/muster/ship/cleaner"
 	"github.com/muster-metrics/muster/ship/compaction"
+	"github.com/muster-metrics/muster/ship/listing"
 	"github.com/muster-metrics/muster/ship/recheck"
 )
 
@@ -185,7 +185,7 @@ func (w *Watcher) compactionStatus() *clusterpb.Compaction {
 	}
 	for _, err := range slices.Concat(s.Failures, w.Cleaner.DeleteErrors()) {
 		into := &out.Failed
-		if errors.Is(err, ship.ErrBadReplacement) {
+		if errors.Is(err, listing.ErrBadReplacement) {
 			into = &out.Kept
 		}
 		count(into, reports.Excerpt(err))

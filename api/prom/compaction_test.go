@@ -29,9 +29,11 @@ import (
 
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
-	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/compaction"
+	"github.com/muster-metrics/muster/ship/layout"
+	"github.com/muster-metrics/muster/ship/listing"
+	"github.com/muster-metrics/muster/ship/rewrite"
 )
 
 // realBlocks returns the directories of a block that Thanos Receive 0.42.4 has uploaded, of Prometheus' block with
@@ -222,7 +224,7 @@ func TestRandomQueriesEqualPrometheusAtEachStepOfACompaction(t *testing.T) {
 	k.inventory.Header.ListedMs = now.UnixMilli()
 	cluster := k.readers(3, k.Bucket, 1<<30, func(c *Config) { c.Now = k.Now })
 	key := cluster.AddTenant("a")
-	of := ship.Erasure{Bucket: "b", Target: ship.ImportTarget{Cluster: ownCluster, Tenant: "a", Incarnation: key.Incarnation, Labels: k.inventory.Header.Labels}}
+	of := rewrite.Erasure{Bucket: "b", Target: layout.ImportTarget{Cluster: ownCluster, Tenant: "a", Incarnation: key.Incarnation, Labels: k.inventory.Header.Labels}}
 	require.NoError(t, k.Bucket.Upload(ctx, "muster/identity/b.txt", strings.NewReader("")))
 
 	b := &comparedBucket{Bucket: k.Bucket, t: t, shared: k, member: cluster.members[0], random: rand.New(rand.NewPCG(1, 0))}
@@ -236,8 +238,8 @@ func TestRandomQueriesEqualPrometheusAtEachStepOfACompaction(t *testing.T) {
 	foreign := b.add(overlappingBlock(t, b.random, 1))
 	b.compareAll("before the compaction")
 
-	c := ship.Compactor{Rewriter: ship.Rewriter{
-		Bucket: b, Dir: t.TempDir(), Notef: func(string, ...any) {}, Confirm: func(context.Context, ship.Erasure) error { return nil },
+	c := rewrite.Compactor{Rewriter: rewrite.Rewriter{
+		Bucket: b, Dir: t.TempDir(), Notef: func(string, ...any) {}, Confirm: func(context.Context, rewrite.Erasure) error { return nil },
 		Now: func() time.Time { return time.UnixMilli(k.inventory.Header.ListedMs).Add(-2 * oneDay) },
 	}}
 	for _, maxBytes := range []int64{0, 1 << 30} { // windows of 8 hours, and then of 14 days
@@ -249,9 +251,9 @@ func TestRandomQueriesEqualPrometheusAtEachStepOfACompaction(t *testing.T) {
 		b.compareAll("after a compaction")
 	}
 
-	n := &ship.Inventory{Bucket: k.Bucket, Uploads: k.inventory.Uploads, Header: k.inventory.Header}
+	n := &listing.Inventory{Bucket: k.Bucket, Uploads: k.inventory.Uploads, Header: k.inventory.Header}
 	require.NoError(t, errors.Join(n.List(ctx), n.Count(ctx)))
-	sweeper := ship.Sweeper{Purger: &ship.Purger{Bucket: b, Uploads: n.Uploads, Inventory: n}, Now: k.Now, IsWanted: func(*catalogue.Block) bool { return true }}
+	sweeper := listing.Sweeper{Purger: &listing.Purger{Bucket: b, Uploads: n.Uploads, Inventory: n}, Now: k.Now, IsWanted: func(*catalogue.Block) bool { return true }}
 	require.Empty(t, sweeper.Sweep(ctx).Failures)
 	b.compareAll("after the cleanup")
 	for _, block := range b.originals {

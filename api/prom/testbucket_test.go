@@ -19,8 +19,9 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
-	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/layout"
+	"github.com/muster-metrics/muster/ship/listing"
 	"github.com/muster-metrics/muster/ship/reader"
 	"github.com/muster-metrics/muster/tsdb"
 )
@@ -55,7 +56,7 @@ func blockOf(tenant, replica string, series ...apitest.BlockSeries) apitest.Bloc
 type testBucket struct {
 	*catalogue.Cache
 	t         *testing.T
-	inventory ship.Inventory
+	inventory listing.Inventory
 	holdings  testHoldings
 	pages     *reader.Cache // set by readers
 }
@@ -65,7 +66,7 @@ func newTestBucket(t *testing.T, blocks ...apitest.Block) *testBucket {
 	k := &testBucket{t: t, Cache: &catalogue.Cache{
 		Bucket: objects, Path: filepath.Join(t.TempDir(), "catalogue"), Cluster: cluster, Now: func() time.Time { return base }, Log: slog.New(slog.DiscardHandler),
 	}}
-	k.inventory.Bucket, k.inventory.Uploads = objects, &ship.Uploads{Bucket: objects, Cluster: cluster, Store: "s"}
+	k.inventory.Bucket, k.inventory.Uploads = objects, &layout.Uploads{Bucket: objects, Cluster: cluster, Store: "s"}
 	k.inventory.Header = catalogue.Header{Cluster: ownCluster, ListedMs: ms(0), Labels: catalogue.Labels{Tenant: "tenant_id", Replica: "receive_replica"}}
 	k.upload(blocks...)
 	return k
@@ -86,7 +87,7 @@ func (k *testBucket) mark(blocks ...apitest.Block) {
 // record attributes blocks to a tenant's nodes, and lists the bucket.
 func (k *testBucket) record(key tsdb.Key, blocks ...apitest.Block) {
 	for _, b := range blocks {
-		require.NoError(k.t, k.inventory.Uploads.Note(k.t.Context(), ship.Source{Tenant: key.Tenant, Incarnation: key.Incarnation}, []ulid.ULID{b.ID}, nil))
+		require.NoError(k.t, k.inventory.Uploads.Note(k.t.Context(), layout.Source{Tenant: key.Tenant, Incarnation: key.Incarnation}, []ulid.ULID{b.ID}, nil))
 	}
 	k.inventory.Clear()
 	k.list()

@@ -19,10 +19,11 @@ import (
 	"github.com/thanos-io/objstore"
 
 	"github.com/muster-metrics/muster/scripts/bench/history"
-	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/ship/merge"
+	"github.com/muster-metrics/muster/ship/rewrite"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/dedup"
 )
@@ -36,7 +37,7 @@ const maxCompactionRatio, maxCompactionHeapMiB = 2.5, 128
 // compactionJob holds the inputs of a compaction, on disk and in the bucket.
 type compactionJob struct {
 	bucket objstore.Bucket
-	of     ship.Erasure
+	of     rewrite.Erasure
 	local  []blockdir.Block
 	listed []catalogue.Block
 }
@@ -49,7 +50,7 @@ func (h *historyBench) measureCompactions(ctx context.Context) error {
 	}
 	defer opened.Close()
 	job := compactionJob{bucket: bucket.NewTimed(opened, func(context.Context, error) {})}
-	job.of = ship.Erasure{Bucket: ulid.Make().String(), Target: ship.ImportTarget{
+	job.of = rewrite.Erasure{Bucket: ulid.Make().String(), Target: layout.ImportTarget{
 		Cluster: "bench", Tenant: history.Tenant, Incarnation: 1, Labels: catalogue.Labels{Tenant: history.TenantLabel, Replica: "receive_replica"},
 	}}
 	if err := opened.Upload(ctx, "muster/identity/"+job.of.Bucket+".txt", strings.NewReader("bench")); err != nil {
@@ -168,10 +169,10 @@ func (j compactionJob) withMergeWrite(ctx context.Context, dir string) (uint64, 
 
 // asNode also downloads and checks the inputs, and uploads and compares the output.
 func (j compactionJob) asNode(ctx context.Context, dir string) (uint64, error) {
-	c := ship.Compactor{Rewriter: ship.Rewriter{
+	c := rewrite.Compactor{Rewriter: rewrite.Rewriter{
 		Bucket: j.bucket, Dir: dir, Notef: func(string, ...any) {},
-		Confirm: func(context.Context, ship.Erasure) error { return nil },
-		Limits:  ship.RewriteLimits{SpareBytes: func() int64 { return math.MaxInt64 }, HeapBytes: maxCompactionHeapMiB << 20},
+		Confirm: func(context.Context, rewrite.Erasure) error { return nil },
+		Limits:  layout.RewriteLimits{SpareBytes: func() int64 { return math.MaxInt64 }, HeapBytes: maxCompactionHeapMiB << 20},
 	}}
 	if err := c.Compact(ctx, j.of, j.listed); err != nil {
 		return 0, err
@@ -190,7 +191,7 @@ func (j compactionJob) asNode(ctx context.Context, dir string) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	var out ship.Meta
+	var out layout.Meta
 	err = json.Unmarshal(text, &out)
 	return out.Stats.NumSamples, err
 }

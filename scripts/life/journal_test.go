@@ -17,7 +17,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/cmd/muster/server/logging"
 	"github.com/muster-metrics/muster/scripts/testkit"
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/listing"
 )
 
 var logFlag = flag.Bool("logs", false, "print the timeline and the logs of all nodes while the test runs")
@@ -136,7 +136,7 @@ func (l *nodeLog) noteBucketWork(line []byte) {
 		l.journal.nodeErasures.Add(1)
 	case bytes.Contains(line, []byte("deleted blocks from the bucket")):
 		l.journal.nodeSweeps.Add(1)
-	case bytes.Contains(line, []byte(ship.ErrBadReplacement.Error())):
+	case bytes.Contains(line, []byte(listing.ErrBadReplacement.Error())):
 		l.journal.fail("%s reports a damaged replacement: %s", l.node, line)
 	}
 }

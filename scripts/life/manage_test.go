@@ -15,8 +15,8 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/scripts/testkit"
-	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/layout"
 )
 
 const (
@@ -113,7 +113,7 @@ func closedWindowOf(b catalogue.Block) (time.Duration, time.Time) {
 // checkAllErased returns an error if a deletion of series has not reached its last stage.
 func (c *cluster) checkAllErased() error {
 	for _, t := range c.tenants {
-		for _, d := range ship.DeletionsOf(c.nodes[0].run.Cluster.State().Tenant(t.name)) {
+		for _, d := range layout.DeletionsOf(c.nodes[0].run.Cluster.State().Tenant(t.name)) {
 			if d.BucketErasedMs == 0 {
 				return fmt.Errorf("tenant %s has the deletion %+v", t.name, d)
 			}
@@ -140,8 +140,8 @@ func (c *cluster) checkSwept() error {
 // abandonUpload leaves the remains of a crash during an upload in the bucket, and returns their directory.
 func (c *cluster) abandonUpload(t *tenant) string {
 	st, id := c.nodes[0].run.Cluster.State(), ulid.MustNewDefault(time.Now())
-	uploads := ship.Uploads{Bucket: c.nodes[0].run.Bucket.Catalogue.Bucket, Cluster: st.Cluster().GetId, Store: "crashed"}
-	require.NoError(c.t, uploads.Note(c.t.Context(), ship.ImportTargetOf(st, st.Tenant(t.name)).Source(), nil, []ulid.ULID{id}))
+	uploads := layout.Uploads{Bucket: c.nodes[0].run.Bucket.Catalogue.Bucket, Cluster: st.Cluster().GetId, Store: "crashed"}
+	require.NoError(c.t, uploads.Note(c.t.Context(), layout.ImportTargetOf(st, st.Tenant(t.name)).Source(), nil, []ulid.ULID{id}))
 	dir := filepath.Join(c.bucket(), id.String())
 	require.NoError(c.t, os.MkdirAll(filepath.Join(dir, "chunks"), 0o700))
 	require.NoError(c.t, os.WriteFile(filepath.Join(dir, "chunks", "000001"), []byte("chunks"), 0o600))

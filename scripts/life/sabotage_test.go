@@ -55,7 +55,7 @@ func TestSabotageIsCaught(t *testing.T) {
 			"copy", "FAILED: the copy has marked",
 		},
 		"a vanished block is forgotten": {
-			"ship/losses.go", "if a.counts(&b) && ", "if false && ",
+			"ship/listing/losses.go", "if a.counts(&b) && ", "if false && ",
 			"vanish", "FAILED: a (complete result|cached graph|repeated export) from n. differs from the ledger",
 		},
 		"the status ignores broken links": {
@@ -161,15 +161,15 @@ func TestTheBucketModelNeedsEachProof(t *testing.T) {
 			"return r.inOutage(u.Period())",
 		},
 		"a compaction of its neighbors ends a loss": {
-			"ship/lossproof.go", "return matchesDigest(outer, []catalogue.Block{*b}) ||",
+			"ship/listing/lossproof.go", "return matchesDigest(outer, []catalogue.Block{*b}) ||",
 			"return outer.Sources >= b.Sources ||",
 		},
 		"an import of equal size ends a loss": {
-			"ship/importproof.go", "if len(a.reimported[l.ID]) > 0 {",
+			"ship/listing/importproof.go", "if len(a.reimported[l.ID]) > 0 {",
 			"if len(a.intact(l, func(b *catalogue.Block) bool { return b.Imported && b.Samples == l.Samples })) > 0 {",
 		},
 		"a final deletion turns off the count": {
-			"ship/lossproof.go", "if sum.equals(l) {",
+			"ship/listing/lossproof.go", "if sum.equals(l) {",
 			"if sum.equals(l) || (sum.samples > 0 && DeletionsOf(a.tenant).LastFinal() != 0 && a.State.ExpiredBefore(a.tenant, l.NoticedMs) <= l.MinTime) {",
 		},
 	} {
@@ -185,12 +185,12 @@ func TestTheBucketModelNeedsEachProof(t *testing.T) {
 func TestEachSafeguardHasATest(t *testing.T) {
 	for name, bug := range map[string]struct{ file, correct, broken, pkg, test string }{
 		"a sweep does not check the replacement": {
-			"ship/replacement.go", "if !mark.isReplaced() || !p.IsWanted(b) {", "if true {",
-			"ship", "TestBlocksThatThanosMarkedStayWithoutAGoodReplacement",
+			"ship/listing/replacement.go", "if !mark.IsReplaced() || !p.IsWanted(b) {", "if true {",
+			"ship/listing", "TestBlocksThatThanosMarkedStayWithoutAGoodReplacement",
 		},
 		"a sweep owns every block": {
-			"ship/sweeper.go", "return own, nil", "return true, nil",
-			"ship", "TestASweepDeletesOnlyThisClustersBlocksAfterTheDelay",
+			"ship/listing/sweeper.go", "return own, nil", "return true, nil",
+			"ship/listing", "TestASweepDeletesOnlyThisClustersBlocksAfterTheDelay",
 		},
 		"a read does not confirm the term": {
 			"cluster/consensus/readindex.go", " && e.confirmTerm()", "",

@@ -58,7 +58,7 @@ func TestImportsRunDownwards(t *testing.T) {
 			return
 		}
 		allowed = append(slices.Clone(allowed), folder)
-		if strings.HasSuffix(path, "_test.go") {
+		if isTestCode(path) {
 			allowed = append(allowed, "scripts") // tests may import the test helpers in scripts
 		}
 		f, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.ImportsOnly)

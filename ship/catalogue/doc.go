@@ -1,7 +1,7 @@
 // Package catalogue holds the list of the blocks in the bucket, against which reads through Store
 // Gateways are checked.
 //
-// One member lists the bucket (ship.Inventory) and writes the result as one object. Every node polls
+// One member lists the bucket (listing.Inventory) and writes the result as one object. Every node polls
 // that object, and keeps a copy on disk (Cache). Raft is not involved: a catalogue only describes the
 // bucket, so a lost or damaged copy is replaced by the next listing.
 //

@@ -14,6 +14,7 @@ import (
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/claim"
+	"github.com/muster-metrics/muster/ship/listing"
 	"github.com/muster-metrics/muster/ship/recheck"
 )
 
@@ -116,7 +117,7 @@ func (p *Cleaner) hasLateReport(reports func() map[string]*ship.UploadReport) bo
 }
 
 // newAudit returns the audit for a listing that follows the former catalogue, which may be nil.
-func (p *Cleaner) newAudit(ctx context.Context, st *state.State, former *catalogue.Catalogue) *ship.Audit {
+func (p *Cleaner) newAudit(ctx context.Context, st *state.State, former *catalogue.Catalogue) *listing.Audit {
 	if p.cfg.Reports == nil {
 		return nil
 	}
@@ -128,7 +129,7 @@ func (p *Cleaner) newAudit(ctx context.Context, st *state.State, former *catalog
 	if members == nil || p.late.locations != locations || !maps.Equal(p.late.heard, heard) {
 		members = p.cfg.Reports(ctx, heard)
 	}
-	return &ship.Audit{
+	return &listing.Audit{
 		LostOnNodes: health.CoverageOf(st, p.cfg.Cluster.Health(), now.UnixMilli()).Losses(),
 		State:       st,
 		Other:       p.cfg.Catalogue.Other(),

@@ -19,6 +19,8 @@ import (
 	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/claim"
+	"github.com/muster-metrics/muster/ship/layout"
+	"github.com/muster-metrics/muster/ship/listing"
 	"github.com/muster-metrics/muster/ship/recheck"
 )
 
@@ -73,10 +75,10 @@ type Config struct {
 	// zero time while nothing may be deleted.
 	DeletionTime func() time.Time
 	// Marker writes the deletion marks. It is nil if this node has no bucket.
-	Marker *ship.Purger
+	Marker *listing.Purger
 	// Catalogue receives the result of each listing. It is required with Marker.
 	Catalogue *catalogue.Cache
-	// Claim decides whether this node may change the bucket. Reports returns ship.Audit.Members; without it, listings
+	// Claim decides whether this node may change the bucket. Reports returns listing.Audit.Members; without it, listings
 	// are not audited. Both may be nil.
 	Claim   *claim.Keeper
 	Reports func(ctx context.Context, heard map[string]int64) map[string]*ship.UploadReport
@@ -85,10 +87,10 @@ type Config struct {
 	// AllClusters is true if queries also read the blocks of other clusters.
 	AllClusters bool
 	// MayDelete reports whether this node may delete blocks now. Only RunSweeps needs it and the next two
-	// fields; see ship.Sweeper.
+	// fields; see listing.Sweeper.
 	MayDelete  func() bool
 	ScratchDir string
-	Limits     ship.RewriteLimits
+	Limits     layout.RewriteLimits
 	Timing     timing.Timing
 	Log        *slog.Logger
 	Reg        prometheus.Registerer
@@ -249,10 +251,10 @@ func (p *Cleaner) due(st *state.State, now time.Time) []*clusterpb.Purge {
 // control state.
 func (p *Cleaner) purge(ctx context.Context, job *clusterpb.Purge, now time.Time) error {
 	reported := now
-	got, err := p.cfg.Marker.Mark(ctx, ship.Purge{
+	got, err := p.cfg.Marker.Mark(ctx, listing.Purge{
 		Tenant: job.GetTenant(), Through: job.GetThrough(), Replicas: job.GetReplicas(), Since: time.UnixMilli(job.GetSinceMs()),
 		Again: job.GetMarkedMs() != 0,
-	}, func(progress ship.Purged) {
+	}, func(progress listing.Purged) {
 		if time.Since(reported) >= reportInterval {
 			reported = time.Now()
 			_ = p.report(ctx, job, reportOf(job, progress)) // the next report supersedes a lost progress report
@@ -320,7 +322,7 @@ func (p *Cleaner) report(ctx context.Context, job *clusterpb.Purge, r *clusterpb
 // kept.
 const maxOtherGroups = 20
 
-func reportOf(job *clusterpb.Purge, got ship.Purged) *clusterpb.ReportPurge {
+func reportOf(job *clusterpb.Purge, got listing.Purged) *clusterpb.ReportPurge {
 	r := &clusterpb.ReportPurge{Tenant: job.GetTenant(), Through: job.GetThrough(), Marked: uint64(got.Marked)}
 	for replica, n := range got.Others {
 		if len(replica) <= 256 {

@@ -22,8 +22,9 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/state/statetest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
-	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/layout"
+	"github.com/muster-metrics/muster/ship/listing"
 )
 
 // fakeCluster is a control state with a configurable leader and health reports.
@@ -91,8 +92,8 @@ func newFixture(t *testing.T) *fixture {
 func (f *fixture) clock() time.Time        { return f.now }
 func (f *fixture) advance(d time.Duration) { f.now = f.now.Add(d) }
 
-func (f *fixture) uploads(cluster string) *ship.Uploads {
-	return &ship.Uploads{Bucket: f.bucket, Store: "store", Cluster: func() string { return cluster }}
+func (f *fixture) uploads(cluster string) *layout.Uploads {
+	return &layout.Uploads{Bucket: f.bucket, Store: "store", Cluster: func() string { return cluster }}
 }
 
 // newPurger returns the purger of a node that has just started.
@@ -100,7 +101,7 @@ func (f *fixture) newPurger(node string) *Cleaner {
 	return New(Config{
 		Node: node, Cluster: f.fakeCluster, Confirmed: func() bool { return true }, DeletionTime: f.clock, Log: slog.New(slog.DiscardHandler),
 		Catalogue: &catalogue.Cache{Bucket: f.bucket, Path: filepath.Join(f.t.TempDir(), "catalogue"), Cluster: f.State().Cluster().GetId, Now: f.clock, Log: slog.New(slog.DiscardHandler)},
-		Marker:    &ship.Purger{Bucket: f.bucket, Uploads: f.uploads(f.State().Cluster().GetId()), Inventory: &ship.Inventory{Bucket: f.bucket}, Now: f.clock},
+		Marker:    &listing.Purger{Bucket: f.bucket, Uploads: f.uploads(f.State().Cluster().GetId()), Inventory: &listing.Inventory{Bucket: f.bucket}, Now: f.clock},
 	})
 }
 
@@ -108,7 +109,7 @@ func (f *fixture) newPurger(node string) *Cleaner {
 // Compactor does.
 func (f *fixture) putBlock(tenant, replica string, sources ...ulid.ULID) ulid.ULID {
 	f.t.Helper()
-	var m ship.Meta
+	var m layout.Meta
 	m.ULID = ulid.MustNewDefault(f.now)
 	m.Compaction.Sources = sources
 	if len(sources) == 0 {
@@ -126,7 +127,7 @@ func (f *fixture) putBlock(tenant, replica string, sources ...ulid.ULID) ulid.UL
 func (f *fixture) uploadFrom(cluster, tenant string, incarnation uint64) ulid.ULID {
 	f.t.Helper()
 	id := f.putBlock(tenant, "n1")
-	require.NoError(f.t, f.uploads(cluster).Note(f.t.Context(), ship.Source{Tenant: tenant, Incarnation: incarnation}, []ulid.ULID{id}, nil))
+	require.NoError(f.t, f.uploads(cluster).Note(f.t.Context(), layout.Source{Tenant: tenant, Incarnation: incarnation}, []ulid.ULID{id}, nil))
 	return id
 }
 

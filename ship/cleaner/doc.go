@@ -9,6 +9,6 @@
 // tenant's bytes in the bucket. After each count it marks the blocks that are past their tenant's
 // bucket retention, and once a day it deletes unused upload records (retention.go).
 //
-// This package decides when and on which node a purge runs. ship.Purger decides which blocks belong
+// This package decides when and on which node a purge runs. listing.Purger decides which blocks belong
 // to the deleted tenant.
 package cleaner

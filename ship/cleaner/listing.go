@@ -14,6 +14,8 @@ import (
 	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/claim"
+	"github.com/muster-metrics/muster/ship/layout"
+	"github.com/muster-metrics/muster/ship/listing"
 )
 
 const (
@@ -142,11 +144,11 @@ func (p *Cleaner) publish(ctx, counting context.Context) error {
 // countConfirmed builds the catalogue, from a second listing if the first has new faults.
 func (p *Cleaner) countConfirmed(ctx, counting context.Context) error {
 	inventory := p.cfg.Marker.Inventory
-	if err := inventory.Count(counting); !errors.Is(err, ship.ErrUnconfirmed) {
+	if err := inventory.Count(counting); !errors.Is(err, listing.ErrUnconfirmed) {
 		return err
 	}
 	if err := inventory.List(ctx); err != nil {
-		return errors.Join(err, ship.ErrRelist)
+		return errors.Join(err, layout.ErrRelist)
 	}
 	return inventory.Count(ctx) // the listing may have used up the timeout, and few objects are still unread
 }
@@ -165,7 +167,7 @@ func (p *Cleaner) count(ctx context.Context, now time.Time) {
 		err = p.publish(ctx, counting)
 	}
 	switch {
-	case errors.Is(err, ship.ErrRelist):
+	case errors.Is(err, layout.ErrRelist):
 		p.listedAt = time.Time{}
 	case p.counted || counting.Err() == nil:
 		p.listErr.Store(&err)
@@ -214,7 +216,7 @@ func (p *Cleaner) relist(ctx context.Context, tenant string) error {
 		return err
 	}
 	err := p.publish(ctx, ctx)
-	if errors.Is(err, ship.ErrRelist) {
+	if errors.Is(err, layout.ErrRelist) {
 		p.listedAt = time.Time{}
 	}
 	return err

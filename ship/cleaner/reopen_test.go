@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/layout"
 )
 
 // Reads outside its time skip a deletion that is erased in the bucket, so each block that they may read must reopen it.
@@ -44,7 +45,7 @@ func TestAForeignBlockReopensAnErasure(t *testing.T) {
 			require.NotZero(t, erasedAt())
 
 			f.advance(24 * time.Hour)
-			var m ship.Meta
+			var m layout.Meta
 			m.ULID = ulid.MustNewDefault(f.now)
 			m.MinTime, m.MaxTime = deletedAt-time.Hour.Milliseconds(), deletedAt+time.Hour.Milliseconds()
 			m.Compaction.Sources = []ulid.ULID{m.ULID}

@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/listing"
 )
 
 // pruneInterval is the time between two searches for unused upload records.
@@ -91,7 +91,7 @@ func (p *Cleaner) applyRetention(ctx context.Context, now time.Time) {
 }
 
 func (p *Cleaner) expire(ctx context.Context, t *clusterpb.Tenant) error {
-	got, err := p.cfg.Marker.Expire(ctx, ship.Expiry{
+	got, err := p.cfg.Marker.Expire(ctx, listing.Expiry{
 		Tenant: t.GetId(), Incarnation: t.GetIncarnation(),
 		Limit: func(bucketTime time.Time) int64 { return p.limitOf(t, bucketTime) },
 	})
@@ -104,7 +104,7 @@ func (p *Cleaner) expire(ctx context.Context, t *clusterpb.Tenant) error {
 	return err
 }
 
-// limitOf implements ship.Expiry.Limit with the current control state and time.
+// limitOf implements listing.Expiry.Limit with the current control state and time.
 func (p *Cleaner) limitOf(t *clusterpb.Tenant, bucketTime time.Time) int64 {
 	now := p.cfg.DeletionTime() // zero unless the state is current, so it is read before the state
 	st := p.cfg.Cluster.State()

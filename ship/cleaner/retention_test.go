@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/layout"
 )
 
 const day = 24 * time.Hour
@@ -46,7 +46,7 @@ func (f retentionFixture) runAfter(d time.Duration) {
 
 // ending makes a block end now, and sets the program that uploaded it.
 func (f retentionFixture) ending(source string, id ulid.ULID) ulid.ULID {
-	var m ship.Meta
+	var m layout.Meta
 	name := id.String() + "/meta.json"
 	require.NoError(f.t, json.Unmarshal(f.bucket.Objects()[name], &m))
 	m.MaxTime, m.Thanos.Source = f.now.UnixMilli(), source

@@ -11,14 +11,14 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/muster-metrics/muster/cluster/timing"
-	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/listing"
 	"github.com/muster-metrics/muster/ship/recheck"
 )
 
 // sweep is the progress of deleting blocks. One sweep follows each count of the bucket.
 type sweep struct {
-	sweeper  ship.Sweeper
+	sweeper  listing.Sweeper
 	failures atomic.Pointer[[]error]
 	deleted  prometheus.Counter
 	// repeatAt is the time of the sweep that confirms new failures, or zero.
@@ -31,7 +31,7 @@ func (s *sweep) report(ctx context.Context, failures []error) {
 	isNew := func(err error) bool {
 		return !slices.ContainsFunc(known, func(other error) bool { return other.Error() == err.Error() })
 	}
-	if slices.ContainsFunc(failures, isNew) && (s.repeatAt.IsZero() || ship.CheckReads(ctx, s.sweeper.Purger.Bucket) != nil) {
+	if slices.ContainsFunc(failures, isNew) && (s.repeatAt.IsZero() || listing.CheckReads(ctx, s.sweeper.Purger.Bucket) != nil) {
 		s.repeatAt = time.Now().Add(recheck.Delay)
 		return
 	}
@@ -57,7 +57,7 @@ func newSweep(cfg Config) *sweep {
 	}
 	unwanted := func(b *catalogue.Block) bool { return isUnwanted(cfg.Cluster.State(), b, cfg.DeletionTime()) }
 	return &sweep{
-		sweeper: ship.Sweeper{
+		sweeper: listing.Sweeper{
 			Dir: cfg.ScratchDir, Limits: cfg.Limits, Rechecks: cfg.Rechecks,
 			Delay: cfg.DeleteDelay, Now: now, IsWanted: isWanted, IsUnwanted: unwanted,
 		},
@@ -77,7 +77,7 @@ func (p *Cleaner) DeleteErrors() []error {
 // replacements, which must not delay the catalogue. It requires Config.Marker.
 func (p *Cleaner) RunSweeps(ctx context.Context) error {
 	s, marker := p.sweep, p.cfg.Marker
-	s.sweeper.Purger = &ship.Purger{Bucket: marker.Bucket, Uploads: marker.Uploads, Inventory: marker.Inventory}
+	s.sweeper.Purger = &listing.Purger{Bucket: marker.Bucket, Uploads: marker.Uploads, Inventory: marker.Inventory}
 	var sweptMs int64
 	timing.Every(ctx, p.cfg.Timing.Interval(p.cfg.Interval), func() {
 		listed := marker.Inventory.Catalogue()

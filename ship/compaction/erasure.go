@@ -8,8 +8,10 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
-	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/layout"
+	"github.com/muster-metrics/muster/ship/listing"
+	"github.com/muster-metrics/muster/ship/rewrite"
 )
 
 // The times between two erasures of a tenant. Each lists the bucket, and downloads damaged blocks again.
@@ -20,24 +22,24 @@ const eraseTurn = time.Minute
 
 // erasure is the progress of erasing a tenant's deletions.
 type erasure struct {
-	deletions ship.Deletions   // that are final but not erased
-	last      failure          // its retryAt is also set after a success
-	blocked   int              // number of blocks that need an operator
-	obstacle  string           // describes the first of these blocks
-	awaited   []ship.LeftBlock // the catalogue's blocks that still had deleted data
+	deletions layout.Deletions    // that are final but not erased
+	last      failure             // its retryAt is also set after a success
+	blocked   int                 // number of blocks that need an operator
+	obstacle  string              // describes the first of these blocks
+	awaited   []rewrite.LeftBlock // the catalogue's blocks that still had deleted data
 }
 
 func (e *erasure) isDue() bool { return e != nil && !time.Now().Before(e.last.retryAt) }
 
 // planErasure makes an erasure due when a deletion has advanced or the awaited blocks are gone, and adds the last
 // result to the status.
-func (t *tenant) planErasure(all ship.Deletions, listed *catalogue.Catalogue, status *Status) {
-	open := slices.DeleteFunc(all, func(d ship.Deletion) bool { return d.Final == 0 || d.BucketErasedMs != 0 })
+func (t *tenant) planErasure(all layout.Deletions, listed *catalogue.Catalogue, status *Status) {
+	open := slices.DeleteFunc(all, func(d layout.Deletion) bool { return d.Final == 0 || d.BucketErasedMs != 0 })
 	if len(open) == 0 {
 		t.erasure = nil
 		return
 	}
-	isSame := func(a, b ship.Deletion) bool { return a.ID == b.ID && a.NodesErasedMs == b.NodesErasedMs }
+	isSame := func(a, b layout.Deletion) bool { return a.ID == b.ID && a.NodesErasedMs == b.NodesErasedMs }
 	if t.erasure == nil || !slices.EqualFunc(t.erasure.deletions, open, isSame) {
 		t.erasure = &erasure{deletions: open}
 	}
@@ -56,8 +58,8 @@ func (t *tenant) planErasure(all ship.Deletions, listed *catalogue.Catalogue, st
 	status.Unerased = append(status.Unerased, slices.Repeat([]string{t.id}, t.erasure.blocked)...)
 }
 
-func (t *tenant) stillListed(blocks []ship.LeftBlock, listed *catalogue.Catalogue) []ship.LeftBlock {
-	return slices.DeleteFunc(slices.Clone(blocks), func(b ship.LeftBlock) bool { return listed.Find(t.id, b.ID) == nil })
+func (t *tenant) stillListed(blocks []rewrite.LeftBlock, listed *catalogue.Catalogue) []rewrite.LeftBlock {
+	return slices.DeleteFunc(slices.Clone(blocks), func(b rewrite.LeftBlock) bool { return listed.Find(t.id, b.ID) == nil })
 }
 
 func (w *Worker) erase(ctx context.Context, t *tenant) {
@@ -83,10 +85,10 @@ func (w *Worker) erase(ctx context.Context, t *tenant) {
 		return
 	}
 	e.awaited = t.stillListed(got.Left, w.cfg.Catalogue.Latest())
-	blocked := slices.DeleteFunc(got.Left, func(b ship.LeftBlock) bool { return !b.NeedsOperator() })
-	damaged := slices.ContainsFunc(blocked, func(b ship.LeftBlock) bool { return b.Reason == ship.BlockDamaged })
+	blocked := slices.DeleteFunc(got.Left, func(b rewrite.LeftBlock) bool { return !b.NeedsOperator() })
+	damaged := slices.ContainsFunc(blocked, func(b rewrite.LeftBlock) bool { return b.Reason == rewrite.BlockDamaged })
 	// Expired samples stay hidden, so a block that keeps them only costs space. The audit reports its damage.
-	blocked = slices.DeleteFunc(blocked, func(b ship.LeftBlock) bool { return of.Deletions.AreExpiries(b.Deletions) })
+	blocked = slices.DeleteFunc(blocked, func(b rewrite.LeftBlock) bool { return of.Deletions.AreExpiries(b.Deletions) })
 	if damaged && len(blocked) > e.blocked {
 		e.last = w.failAgain(ctx, e.last, errors.New("a block is unreadable"))
 		if !e.last.confirmed {
@@ -105,12 +107,12 @@ func (w *Worker) erase(ctx context.Context, t *tenant) {
 }
 
 // reportErased commits that the bucket has no data of a deletion.
-func (w *Worker) reportErased(ctx context.Context, of ship.Erasure, d ship.Deletion) error {
+func (w *Worker) reportErased(ctx context.Context, of rewrite.Erasure, d layout.Deletion) error {
 	listed, err := w.cfg.Catalogue.Current("") // fails if a member uploads to another bucket
 	if err != nil {
 		return err
 	}
-	if err := ship.CheckReads(ctx, w.cfg.Bucket); err != nil { // a proxy's page lists as an empty bucket
+	if err := listing.CheckReads(ctx, w.cfg.Bucket); err != nil { // a proxy's page lists as an empty bucket
 		return err
 	}
 	if err := d.CheckLosses(w.cfg.Cluster.State(), listed.LossesOf(of.Target.Tenant)); err != nil {

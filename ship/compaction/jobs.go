@@ -10,8 +10,9 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
-	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/layout"
+	"github.com/muster-metrics/muster/ship/listing"
 )
 
 // A failed job waits minBackoff, and twice as long after each further failure.
@@ -31,14 +32,14 @@ type failure struct {
 // again returns the failure that follows f, which may be zero.
 func (f failure) again(err error) failure {
 	backoff := min(max(2*f.backoff, minBackoff), maxBackoff)
-	return failure{err: err, backoff: backoff, retryAt: time.Now().Add(backoff), confirmed: f.err != nil || errors.Is(err, ship.ErrTooLarge)}
+	return failure{err: err, backoff: backoff, retryAt: time.Now().Add(backoff), confirmed: f.err != nil || errors.Is(err, layout.ErrTooLarge)}
 }
 
 // failAgain is like failure.again, but counts from the start while the bucket does not work, or if the job was only
 // too large before.
 func (w *Worker) failAgain(ctx context.Context, last failure, err error) failure {
-	fitsNow := errors.Is(last.err, ship.ErrTooLarge) && !errors.Is(err, ship.ErrTooLarge)
-	if fitsNow || (last.err != nil && ship.CheckReads(ctx, w.cfg.Bucket) != nil) {
+	fitsNow := errors.Is(last.err, layout.ErrTooLarge) && !errors.Is(err, layout.ErrTooLarge)
+	if fitsNow || (last.err != nil && listing.CheckReads(ctx, w.cfg.Bucket) != nil) {
 		last = failure{}
 	}
 	return last.again(err)
@@ -47,7 +48,7 @@ func (w *Worker) failAgain(ctx context.Context, last failure, err error) failure
 // endBackoffs makes the work due that a repaired block may have held up.
 func (t *tenant) endBackoffs() {
 	for key, f := range t.failed {
-		if !errors.Is(f.err, ship.ErrTooLarge) {
+		if !errors.Is(f.err, layout.ErrTooLarge) {
 			f.retryAt = time.Time{}
 			t.failed[key] = f
 		}
@@ -112,19 +113,19 @@ func (t *tenant) planJob(planner Planner, listed *catalogue.Catalogue, status *S
 
 // isDivided reports whether a job's error only means that its window keeps smaller blocks.
 func isDivided(job Job, err error) bool {
-	return errors.Is(err, ship.ErrTooLarge) && job.Key.isDivisible()
+	return errors.Is(err, layout.ErrTooLarge) && job.Key.isDivisible()
 }
 
 func (w *Worker) compact(ctx context.Context, t *tenant, job Job) {
 	began := time.Now()
 	err := w.runJob(ctx, t, job)
-	for errors.Is(err, ship.ErrTooLarge) && job.canHalve() {
+	for errors.Is(err, layout.ErrTooLarge) && job.canHalve() {
 		job.Inputs = job.Inputs[:(len(job.Inputs)+1)/2]
 		err = w.runJob(ctx, t, job)
 	}
 	switch {
 	case ctx.Err() != nil, errors.Is(err, errOutdated):
-	case err == nil, errors.Is(err, ship.ErrRelist):
+	case err == nil, errors.Is(err, layout.ErrRelist):
 		t.finished = append(t.finished, finishedJob{job.Inputs, w.cfg.Now().UnixMilli()})
 		delete(t.failed, job.Key)
 	case isDivided(job, err):
@@ -137,9 +138,9 @@ func (w *Worker) compact(ctx context.Context, t *tenant, job Job) {
 		w.failures.Inc()
 		w.cfg.Log.Warn("failed to compact blocks in the bucket, retrying", "tenant", t.id, "backoff", t.failed[job.Key].backoff, "err", err)
 	}
-	if f, failed := t.failed[job.Key]; failed && ship.MissingBytes(err) > 0 {
+	if f, failed := t.failed[job.Key]; failed && layout.MissingBytes(err) > 0 {
 		// Each early retry needs more space than the previous attempt had, so a job cannot retry in a loop.
-		f.awaitedBytes = new(w.cfg.Limits.UsableBytes() + ship.MissingBytes(err))
+		f.awaitedBytes = new(w.cfg.Limits.UsableBytes() + layout.MissingBytes(err))
 		t.failed[job.Key] = f
 	}
 	if err == nil && job.Replacement == nil {

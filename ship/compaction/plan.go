@@ -6,8 +6,8 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
-	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
@@ -151,7 +151,7 @@ func (p Planner) planWindow(key Key, inputs []catalogue.Block) (_ *Job, divide b
 	}
 	maxBytes := p.MaxBytes
 	if !key.isDivisible() { // on a full disk, this job fails and is reported
-		maxBytes = ship.MaxRewriteBytes
+		maxBytes = layout.MaxRewriteBytes
 		inputs = inputs[:min(len(inputs), maxInputs)]
 	}
 	closed := key.start + key.width + windowDelay

@@ -8,8 +8,8 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
@@ -25,16 +25,16 @@ func row(count int, width int64) (all []catalogue.Block) {
 }
 
 func plannerAt(now int64) Planner {
-	return Planner{Tenant: "a", Incarnation: 1, NowMs: now, MaxBytes: ship.MaxRewriteBytes}
+	return Planner{Tenant: "a", Incarnation: 1, NowMs: now, MaxBytes: layout.MaxRewriteBytes}
 }
 
-func listing(blocks []catalogue.Block) *catalogue.Catalogue {
+func listingOf(blocks []catalogue.Block) *catalogue.Catalogue {
 	return catalogue.New(catalogue.Header{}, slices.Clone(blocks))
 }
 
 // describe returns each job's window in hours, and its number of inputs.
 func describe(p Planner, blocks []catalogue.Block) (jobs []string) {
-	for _, j := range p.Plan(listing(blocks)) {
+	for _, j := range p.Plan(listingOf(blocks)) {
 		jobs = append(jobs, fmt.Sprintf("%d-%d:%d", j.Key.start/hour, (j.Key.start+j.Key.width)/hour, len(j.Inputs)))
 	}
 	return jobs
@@ -76,7 +76,7 @@ func TestLateBlocksAreMergedAtMostDaily(t *testing.T) {
 
 func TestOversizedWindowsAreDivided(t *testing.T) {
 	blocks, p := row(4, day), plannerAt(20*day)
-	blocks[0].Bytes = ship.MaxRewriteBytes - 3
+	blocks[0].Bytes = layout.MaxRewriteBytes - 3
 	require.Equal(t, []string{"0-336:4"}, describe(p, blocks))
 	blocks[0].Bytes++
 	require.Equal(t, []string{"0-48:2", "48-96:2"}, describe(p, blocks))
@@ -91,14 +91,14 @@ func TestACoveredBlockIsMarkedOnlyIfItsCoverPrecedesIt(t *testing.T) {
 	blocks[0].CoveredBy = blocks[1].ID
 	require.Equal(t, []string{"0-8:2"}, describe(plannerAt(day), blocks))
 	blocks[1].Sources++
-	jobs := plannerAt(day).Plan(listing(blocks))
+	jobs := plannerAt(day).Plan(listingOf(blocks))
 	require.Len(t, jobs, 1)
 	require.Equal(t, blocks[:1], jobs[0].Inputs)
 	require.Equal(t, &blocks[1], jobs[0].Replacement)
 }
 
 func TestAFailedJobHoldsUpOnlyItsSmallestWindow(t *testing.T) {
-	listed, one := listing(row(8, 2*hour)), &tenant{}
+	listed, one := listingOf(row(8, 2*hour)), &tenant{}
 	var status Status
 	for range 10 {
 		status = Status{}
@@ -106,13 +106,13 @@ func TestAFailedJobHoldsUpOnlyItsSmallestWindow(t *testing.T) {
 		switch job := one.next; {
 		case job == nil:
 		case job.Inputs[0].MinTime == 0:
-			one.failed[job.Key] = failure{}.again(ship.ErrTooLarge)
+			one.failed[job.Key] = failure{}.again(layout.ErrTooLarge)
 		default:
 			one.finished = append(one.finished, finishedJob{job.Inputs, 20 * day})
 		}
 	}
 	require.Len(t, one.finished, 1)
-	require.Equal(t, Status{PendingJobs: 1, DueMs: 14 * hour, Failures: []error{ship.ErrTooLarge}}, status)
+	require.Equal(t, Status{PendingJobs: 1, DueMs: 14 * hour, Failures: []error{layout.ErrTooLarge}}, status)
 }
 
 func TestANodesFailureMovesOnlyItsTenants(t *testing.T) {
@@ -133,7 +133,7 @@ func TestImportedBlocksAreMergedOnlyAfterTheTimeToUndo(t *testing.T) {
 	jobsAt := func(now int64) []Job {
 		p := plannerAt(now)
 		p.UndoMs = 3 * day
-		return p.Plan(listing(blocks))
+		return p.Plan(listingOf(blocks))
 	}
 	blocks[1].UploadedMs = 100 * day
 	require.Len(t, jobsAt(100*day+settleDelay), 1, "uploads do not wait")

@@ -6,8 +6,8 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/layout"
 )
 
 const replanMs = 20 * day
@@ -21,7 +21,7 @@ func uploadsAt(starts ...int64) (blocks []catalogue.Block) {
 }
 
 func replan(of *tenant, listedMs int64, blocks []catalogue.Block) {
-	planner := Planner{Tenant: "a", Incarnation: 1, NowMs: replanMs, MaxBytes: ship.MaxRewriteBytes}
+	planner := Planner{Tenant: "a", Incarnation: 1, NowMs: replanMs, MaxBytes: layout.MaxRewriteBytes}
 	of.planJob(planner, catalogue.New(catalogue.Header{ListedMs: listedMs}, blocks), &Status{})
 }
 
@@ -37,7 +37,7 @@ func TestAFailedWindowStaysDividedAfterItsFirstSmallerMerge(t *testing.T) {
 	a, blocks := &tenant{id: "a"}, uploadsAt(0, 2*hour, 2*day, 2*day+2*hour)
 	replan(a, replanMs, blocks)
 	whole := a.next.Key
-	a.failed[whole] = failure{}.again(ship.ErrTooLarge)
+	a.failed[whole] = failure{}.again(layout.ErrTooLarge)
 	replan(a, replanMs, blocks)
 	require.Equal(t, blocks[:2], a.next.Inputs)
 

@@ -21,7 +21,9 @@ import (
 	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/claim"
+	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/ship/recheck"
+	"github.com/muster-metrics/muster/ship/rewrite"
 )
 
 const (
@@ -50,8 +52,8 @@ type Config struct {
 	Claim     *claim.Keeper
 	Rechecks  *recheck.Checker
 	// ConfirmUpload checks with the leader that a tenant may upload.
-	ConfirmUpload func(context.Context, ship.Source) error
-	Limits        ship.RewriteLimits
+	ConfirmUpload func(context.Context, layout.Source) error
+	Limits        layout.RewriteLimits
 	// Replayed reports whether the node has opened its TSDBs.
 	Replayed func() bool
 	Now      func() time.Time
@@ -79,8 +81,8 @@ type Status struct {
 // Worker compacts and erases the blocks of the tenants that are assigned to this node.
 type Worker struct {
 	cfg       Config
-	compactor ship.Compactor
-	eraser    ship.Eraser
+	compactor rewrite.Compactor
+	eraser    rewrite.Eraser
 	tenants   map[string]*tenant
 
 	denied  error
@@ -111,7 +113,7 @@ func New(cfg Config) *Worker {
 		merged:   f.NewCounter(prometheus.CounterOpts{Name: "muster_bucket_compactions_total", Help: "Merges of blocks in the bucket that this node has completed."}),
 		failures: f.NewCounter(prometheus.CounterOpts{Name: "muster_bucket_compaction_failures_total", Help: "Failed compactions and erasures of blocks in the bucket. They are retried."}),
 	}
-	rewriter := ship.Rewriter{
+	rewriter := rewrite.Rewriter{
 		Bucket: cfg.Bucket.Unmonitored(), Dir: cfg.Dir, Store: cfg.Store + "-compact", Limits: cfg.Limits, Now: cfg.Now, Confirm: w.confirm,
 		Rechecks: cfg.Rechecks,
 		Notef: func(format string, args ...any) {
@@ -230,7 +232,7 @@ func (w *Worker) plan() (assigned []*tenant) {
 		}
 		t.endWaitsForSpace(usableBytes)
 		t.planJob(planner, listed, status)
-		t.planErasure(ship.DeletionsOf(spec), listed, status)
+		t.planErasure(layout.DeletionsOf(spec), listed, status)
 	})
 	w.eraser.Retain(func(id string) bool { return w.tenants[id] != nil && w.tenants[id].erasure != nil })
 	w.status.Store(status)
@@ -240,8 +242,8 @@ func (w *Worker) plan() (assigned []*tenant) {
 // errOutdated ends a job that the control state no longer allows. The next round plans again.
 var errOutdated = errors.New("the tenant, its deletions or the setting history have changed")
 
-// confirm implements ship.Rewriter.Confirm.
-func (w *Worker) confirm(ctx context.Context, of ship.Erasure) error {
+// confirm implements rewrite.Rewriter.Confirm.
+func (w *Worker) confirm(ctx context.Context, of rewrite.Erasure) error {
 	err := w.cfg.ConfirmUpload(ctx, of.Target.Source())
 	now := w.erasureOf(of.Target.Tenant)
 	managed := state.HistoryOf(w.cfg.Cluster.State().Settings()) == state.HistoryManage
@@ -251,11 +253,11 @@ func (w *Worker) confirm(ctx context.Context, of ship.Erasure) error {
 	return err
 }
 
-func (w *Worker) erasureOf(id string) ship.Erasure {
+func (w *Worker) erasureOf(id string) rewrite.Erasure {
 	st := w.cfg.Cluster.State()
 	t := st.TenantWithData(id)
 	if t == nil {
-		return ship.Erasure{}
+		return rewrite.Erasure{}
 	}
-	return ship.ErasureOf(st, t, w.cfg.Bucket.ID(), w.cfg.Catalogue.Latest())
+	return rewrite.ErasureOf(st, t, w.cfg.Bucket.ID(), w.cfg.Catalogue.Latest())
 }

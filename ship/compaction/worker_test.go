@@ -21,6 +21,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/layout"
 )
 
 // workerBed is the cluster and the bucket of one Worker. Its only job fails, because the blocks have no index.
@@ -78,8 +79,8 @@ func workerBedWith(t *testing.T, blocks []catalogue.Block) *workerBed {
 	require.NoError(t, cache.Publish(t.Context(), catalogue.New(header, blocks)))
 	b.Worker = New(Config{
 		Node: "n1", Dir: t.TempDir(), Cluster: b, Bucket: bucket, Catalogue: cache, Now: time.Now, DeletionTime: time.Now, Log: log,
-		Limits:        ship.RewriteLimits{SpareBytes: func() int64 { return 1 << 30 }},
-		ConfirmUpload: func(context.Context, ship.Source) error { return nil },
+		Limits:        layout.RewriteLimits{SpareBytes: func() int64 { return 1 << 30 }},
+		ConfirmUpload: func(context.Context, layout.Source) error { return nil },
 		Replayed:      func() bool { return true },
 	})
 	return b
@@ -128,7 +129,7 @@ func TestAFirstFailedReadOfAFormerlyOversizedJobIsASuspicion(t *testing.T) {
 		b := newWorkerBed(t)
 		tenant := b.plan()[0]
 		job := *tenant.next
-		tenant.failed[job.Key] = failure{err: ship.ErrTooLarge, backoff: 16 * time.Hour}
+		tenant.failed[job.Key] = failure{err: layout.ErrTooLarge, backoff: 16 * time.Hour}
 		b.compact(t.Context(), tenant, job)
 		b.plan()
 		require.Empty(t, b.Status().Failures)
@@ -139,12 +140,12 @@ func TestAFirstFailedReadOfAFormerlyOversizedJobIsASuspicion(t *testing.T) {
 func TestAnErasureIsNotReportedWhileTheBucketSendsPages(t *testing.T) {
 	b := newWorkerBed(t)
 	confirmed := false
-	b.cfg.ConfirmUpload = func(context.Context, ship.Source) error {
+	b.cfg.ConfirmUpload = func(context.Context, layout.Source) error {
 		confirmed = true
 		return errOutdated
 	}
 	for _, b.sendsPages = range []bool{true, false} {
-		require.Error(t, b.reportErased(t.Context(), b.erasureOf("a"), ship.Deletion{}))
+		require.Error(t, b.reportErased(t.Context(), b.erasureOf("a"), layout.Deletion{}))
 		require.Equal(t, !b.sendsPages, confirmed)
 	}
 }
@@ -176,7 +177,7 @@ func TestAJobThatLackedDiskSpaceRunsWhenTheSpaceReturns(t *testing.T) {
 		b.compactor.Limits = b.cfg.Limits
 		require.True(t, b.round(t.Context()))
 		require.False(t, b.round(t.Context()), "the disk is still full")
-		require.ErrorIs(t, b.Status().Failures[0], ship.ErrTooLarge)
+		require.ErrorIs(t, b.Status().Failures[0], layout.ErrTooLarge)
 
 		spare = -1
 		require.False(t, b.round(t.Context()), "too little space has returned")

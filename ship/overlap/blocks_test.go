@@ -16,8 +16,9 @@ import (
 	"github.com/prometheus/prometheus/tsdb/tsdbutil"
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/importer"
+	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
@@ -73,7 +74,7 @@ func writeBlock(t *testing.T, parent, external string, n int, series func(int) (
 	meta, err := w.Finish(t.Context())
 	require.NoError(t, err)
 	meta.ULID, meta.Version = id, 1
-	require.NoError(t, durable.WriteJSON(filepath.Join(dir, "meta.json"), ship.Meta{BlockMeta: meta, Thanos: ship.Thanos{Labels: parse(external)}}))
+	require.NoError(t, durable.WriteJSON(filepath.Join(dir, "meta.json"), layout.Meta{BlockMeta: meta, Thanos: layout.Thanos{Labels: parse(external)}}))
 }
 
 // testBlock has series of the metric m, separated by commas, which all have the same chunks.
@@ -86,20 +87,20 @@ func block(external, series string, metas ...chunks.Meta) testBlock {
 	return testBlock{external, series, metas}
 }
 
-func find(t *testing.T, dir, given string, more ...testBlock) []ship.ImportBlock {
+func find(t *testing.T, dir, given string, more ...testBlock) []importer.ImportBlock {
 	for _, b := range more {
 		series := strings.Split(b.series, ",")
 		writeBlock(t, dir, b.external, len(series), func(i int) (labels.Labels, []chunks.Meta) {
 			return labels.FromMap(parse("__name__=m " + series[i])), slices.Clone(b.chunks)
 		})
 	}
-	target := ship.ImportTarget{Cluster: "c", Tenant: "t", Labels: catalogue.Labels{Tenant: "tenant_id", Replica: "receive_replica"}, ExactNames: true, BlockForms: true}
-	blocks, err := ship.FindImports(dir, target, parse(given))
+	target := layout.ImportTarget{Cluster: "c", Tenant: "t", Labels: catalogue.Labels{Tenant: "tenant_id", Replica: "receive_replica"}, ExactNames: true, BlockForms: true}
+	blocks, err := importer.FindImports(dir, target, parse(given))
 	require.NoError(t, err)
 	return blocks
 }
 
-func check(t *testing.T, ha HA, blocks []ship.ImportBlock) Report {
+func check(t *testing.T, ha HA, blocks []importer.ImportBlock) Report {
 	c := Check{TenantID: "t", Tenant: emptyTenant{}, HA: ha}
 	for _, b := range LargestFirst(blocks) {
 		require.NoError(t, c.Add(t.Context(), b))

@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/importer"
 )
 
 const (
@@ -24,21 +24,21 @@ type Check struct {
 	Tenant   Tenant
 	HA       HA
 
-	earlier []*ship.ImportBlock
+	earlier []*importer.ImportBlock
 	report  Report
 }
 
 // LargestFirst returns the order for Check.Add, in which the selection of series is taken from the smaller block.
-func LargestFirst(blocks []ship.ImportBlock) (order []*ship.ImportBlock) {
+func LargestFirst(blocks []importer.ImportBlock) (order []*importer.ImportBlock) {
 	for i := range blocks {
 		order = append(order, &blocks[i])
 	}
-	slices.SortStableFunc(order, func(a, b *ship.ImportBlock) int { return cmp.Compare(b.Stats.NumSeries, a.Stats.NumSeries) })
+	slices.SortStableFunc(order, func(a, b *importer.ImportBlock) int { return cmp.Compare(b.Stats.NumSeries, a.Stats.NumSeries) })
 	return order
 }
 
 // Add verifies a block, and compares it with the tenant and with the earlier blocks. Only the verification can fail.
-func (c *Check) Add(ctx context.Context, b *ship.ImportBlock) error {
+func (c *Check) Add(ctx context.Context, b *importer.ImportBlock) error {
 	s := newSurvey(b.Stats.NumSeries)
 	err := b.Verify(ctx, s.add)
 	if err != nil {
@@ -57,7 +57,7 @@ func (c *Check) Add(ctx context.Context, b *ship.ImportBlock) error {
 // comparison is the part of a Check for one block.
 type comparison struct {
 	*Check
-	block   *ship.ImportBlock
+	block   *importer.ImportBlock
 	survey  *survey
 	probes  int
 	doubles map[string]*double
@@ -73,13 +73,13 @@ type probe struct {
 type match struct {
 	relation
 	labels labels.Labels
-	block  *ship.ImportBlock // nil for the tenant
+	block  *importer.ImportBlock // nil for the tenant
 }
 
 // others returns the earlier blocks of the same times whose external labels are the most similar.
-func (c *comparison) others() (found []*ship.ImportBlock) {
+func (c *comparison) others() (found []*importer.ImportBlock) {
 	own := c.block.Times()
-	distance := map[*ship.ImportBlock]int{}
+	distance := map[*importer.ImportBlock]int{}
 	for _, b := range c.earlier {
 		if !intersects(own, b.Times()) {
 			continue
@@ -87,7 +87,7 @@ func (c *comparison) others() (found []*ship.ImportBlock) {
 		found = append(found, b)
 		distance[b] = len(slices.DeleteFunc(differences(c.block.Added, b.Added), c.isReplica))
 	}
-	slices.SortStableFunc(found, func(a, b *ship.ImportBlock) int { return cmp.Compare(distance[a], distance[b]) })
+	slices.SortStableFunc(found, func(a, b *importer.ImportBlock) int { return cmp.Compare(distance[a], distance[b]) })
 	c.report.Sampled = c.report.Sampled || len(found) > maxOthers
 	return found[:min(len(found), maxOthers)]
 }
@@ -166,7 +166,7 @@ func (c *comparison) selectors(probes []*probe) (all []selector) {
 	return all
 }
 
-func (c *comparison) compare(ctx context.Context, probes []*probe, with source, block *ship.ImportBlock) error {
+func (c *comparison) compare(ctx context.Context, probes []*probe, with source, block *importer.ImportBlock) error {
 	same, similar := make([][]match, len(probes)), make([][]match, len(probes))
 	within := widen(c.block.Times())
 	err := with.read(ctx, c.selectors(probes), within, func(i int, ls labels.Labels, metas []chunks.Meta) error {

@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/importer"
 	"github.com/muster-metrics/muster/ship/shell"
 )
 
@@ -20,7 +20,7 @@ func isTarget(name string) bool {
 
 // isPlace reports whether a label usually distinguishes servers with different targets.
 func isPlace(name string) bool {
-	return slices.Contains([]string{"cluster", "site", "region", "zone", "dc", "datacenter", "env", "environment", ship.CortexTenantLabel}, name)
+	return slices.Contains([]string{"cluster", "site", "region", "zone", "dc", "datacenter", "env", "environment", importer.CortexTenantLabel}, name)
 }
 
 // isReplica reports whether a label usually distinguishes servers with the same data.
@@ -67,7 +67,7 @@ func (c *comparison) judgeSame(p *probe, m match) {
 	}
 	distinct := slices.DeleteFunc(slices.Clone(lost), func(name string) bool { return c.isReplica(name) || c.block.IsInternal(name) })
 	switch {
-	case slices.Contains(lost, ship.CortexTenantLabel) && c.block.SourceTenant() != "" && m.block.SourceTenant() != "":
+	case slices.Contains(lost, importer.CortexTenantLabel) && c.block.SourceTenant() != "" && m.block.SourceTenant() != "":
 		c.count(p, Merged, m, "import one tenant at a time, with --source-tenant "+shell.Word(c.block.SourceTenant()))
 	case len(distinct) > 0 && (!m.isCopy() || !m.varies && slices.ContainsFunc(distinct, isPlace)):
 		c.count(p, Merged, m, "keep the blocks' external labels: remove "+labelFlags(distinct, c.block.Added))
@@ -210,7 +210,7 @@ func (c *comparison) doubleAdvice(d *double) string {
 		if d.example.block != nil && d.example.block.Added.Has(name) {
 			want.Del(name)
 		}
-		if d.probe.labels.Get(name) != c.block.Added.Get(name) || !ship.IsImportLabel(name, want.Get(name)) {
+		if d.probe.labels.Get(name) != c.block.Added.Get(name) || !importer.IsImportLabel(name, want.Get(name)) {
 			return "" // --label does not change a series' own labels
 		}
 	}

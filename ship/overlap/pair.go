@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/importer"
 )
 
 // HA holds a tenant's ha settings. It is empty if they are off.
@@ -29,10 +29,10 @@ func (h HA) hasGroup(ls labels.Labels) bool {
 }
 
 // server returns the replica that wrote a block, if the block names it.
-func (h HA) server(b *ship.ImportBlock) string { return b.Thanos.Labels[h.ReplicaLabel] }
+func (h HA) server(b *importer.ImportBlock) string { return b.Thanos.Labels[h.ReplicaLabel] }
 
 // arePair reports whether two blocks may come from different servers of one group, at about the same time.
-func (h HA) arePair(a, b *ship.ImportBlock) bool {
+func (h HA) arePair(a, b *importer.ImportBlock) bool {
 	switch {
 	case !labels.Equal(a.Added, b.Added):
 		return false
@@ -53,18 +53,18 @@ type Pair struct {
 	// LeftOut counts the samples that Send has left out.
 	LeftOut uint64
 
-	all     []*ship.ImportBlock
-	earlier []*ship.ImportBlock // imported by this run or a former one
+	all     []*importer.ImportBlock
+	earlier []*importer.ImportBlock // imported by this run or a former one
 }
 
 // Prepare takes the blocks that are already imported, and those to send. It sorts all blocks of one server before
 // those of the next, so that every run prefers the same server.
-func (p *Pair) Prepare(present, missing []ship.ImportBlock) {
+func (p *Pair) Prepare(present, missing []importer.ImportBlock) {
 	if !p.HA.Omitted {
 		return
 	}
-	for _, blocks := range [][]ship.ImportBlock{present, missing} {
-		slices.SortStableFunc(blocks, func(a, b ship.ImportBlock) int { return cmp.Compare(p.HA.server(&a), p.HA.server(&b)) })
+	for _, blocks := range [][]importer.ImportBlock{present, missing} {
+		slices.SortStableFunc(blocks, func(a, b importer.ImportBlock) int { return cmp.Compare(p.HA.server(&a), p.HA.server(&b)) })
 		for i := range blocks {
 			p.all = append(p.all, &blocks[i])
 		}
@@ -73,7 +73,7 @@ func (p *Pair) Prepare(present, missing []ship.ImportBlock) {
 }
 
 // continues reports whether a block's server has blocks right before and after it.
-func (p *Pair) continues(b *ship.ImportBlock) (before, after bool) {
+func (p *Pair) continues(b *importer.ImportBlock) (before, after bool) {
 	for _, other := range p.all {
 		if p.HA.server(other) == p.HA.server(b) && labels.Equal(other.Added, b.Added) && intersects(widen(b.Times()), other.Times()) {
 			before = before || other.MaxTime <= b.MinTime
@@ -84,11 +84,11 @@ func (p *Pair) continues(b *ship.ImportBlock) (before, after bool) {
 }
 
 // Send is like ImportBlock.Send.
-func (p *Pair) Send(ctx context.Context, b ship.ImportBlock, send func(io.Reader) error) (uint64, error) {
+func (p *Pair) Send(ctx context.Context, b importer.ImportBlock, send func(io.Reader) error) (uint64, error) {
 	if !p.HA.Omitted {
 		return b.Send(ctx, send)
 	}
-	others, err := open(slices.DeleteFunc(slices.Clone(p.earlier), func(other *ship.ImportBlock) bool { return !p.HA.arePair(&b, other) })...)
+	others, err := open(slices.DeleteFunc(slices.Clone(p.earlier), func(other *importer.ImportBlock) bool { return !p.HA.arePair(&b, other) })...)
 	defer others.close()
 	if err != nil {
 		return 0, err
@@ -106,7 +106,7 @@ type thinned struct {
 	storage.ChunkSeriesSet
 	ctx    context.Context // of the Send, which the set does not outlive
 	pair   *Pair
-	block  *ship.ImportBlock
+	block  *importer.ImportBlock
 	tenant *tenantSource
 	others openBlocks
 

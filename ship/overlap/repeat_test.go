@@ -10,14 +10,14 @@ import (
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/importer"
 )
 
 var pairHA = HA{ReplicaLabel: "replica", ClusterLabels: []string{"cluster"}, Omitted: true}
 
 // importPair imports like the command, and adds the uploaded keys to present.
-func importPair(t *testing.T, present map[string][2]int64, blocks ...ship.ImportBlock) (sent uint64, keys []string) {
-	var have, missing []ship.ImportBlock
+func importPair(t *testing.T, present map[string][2]int64, blocks ...importer.ImportBlock) (sent uint64, keys []string) {
+	var have, missing []importer.ImportBlock
 	for _, b := range blocks {
 		b.Present = present
 		if b.IsIn(present) {

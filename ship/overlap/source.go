@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/index"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/importer"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
@@ -58,7 +58,7 @@ func inHalves[T any](batch []T, read func([]T) error) error {
 
 // openBlock reads a block as it would be imported.
 type openBlock struct {
-	*ship.ImportBlock
+	*importer.ImportBlock
 	files      *blockdir.Reader
 	index      promtsdb.IndexReader
 	chunks     promtsdb.ChunkReader
@@ -68,7 +68,7 @@ type openBlock struct {
 type openBlocks []*openBlock
 
 // open opens blocks. The caller closes the result, also after an error.
-func open(blocks ...*ship.ImportBlock) (all openBlocks, _ error) {
+func open(blocks ...*importer.ImportBlock) (all openBlocks, _ error) {
 	for _, b := range blocks {
 		files, err := blockdir.Open(b.Dir)
 		if err != nil {

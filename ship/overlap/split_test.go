@@ -5,11 +5,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/importer"
 )
 
 func TestASplitImportComparesOnlyTheSeriesOfOneTenant(t *testing.T) {
-	s := ship.Selection{Label: "team", Split: true, Home: "t"}
+	s := importer.Selection{Label: "team", Split: true, Home: "t"}
 	for _, b := range find(t, t.TempDir(), "",
 		block("", "i=1,i=1 team=t,i=1 team=u,i=2 team=v,i=3 team=w", scrapes(0, 10, 1, 1)),
 		block("", "i=1 team=v,i=2 team=u,i=3 team=w", scrapes(0, 10, 100, 1)),

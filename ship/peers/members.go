@@ -22,6 +22,7 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -42,7 +43,7 @@ type Members struct {
 	group    *fanout.Group
 	state    func() *state.State
 	offers   fanout.Call[struct{}, ship.Offer]
-	holdings fanout.Call[ship.Window, ship.Holding]
+	holdings fanout.Call[layout.Window, ship.Holding]
 	notices  fanout.Call[ship.Notice, struct{}]
 	reports  fanout.Call[map[string]int64, *ship.UploadReport]
 }
@@ -54,7 +55,7 @@ func (m *Members) Connect(local *ship.Shipper, group *fanout.Group, reader *read
 	m.offers = fanout.Handle(group, "ship-offer", func(context.Context, struct{}) (ship.Offer, error) {
 		return local.Offer(), nil
 	}).Within(timeout)
-	m.holdings = fanout.Handle(group, "ship-holding", func(_ context.Context, w ship.Window) (ship.Holding, error) {
+	m.holdings = fanout.Handle(group, "ship-holding", func(_ context.Context, w layout.Window) (ship.Holding, error) {
 		return local.Holding(w), nil
 	}).Within(timeout)
 	m.notices = fanout.Handle(group, "ship-notice", func(_ context.Context, n ship.Notice) (struct{}, error) {
@@ -69,7 +70,7 @@ func (m *Members) Connect(local *ship.Shipper, group *fanout.Group, reader *read
 // ServeVotes lets a node without a bucket respond to builders. The voter comes from ship.NewVoter.
 func ServeVotes(voter *ship.Shipper, group *fanout.Group, reader *read.Reader) {
 	reader.ServeBlocks(voter.OpenBlock)
-	fanout.Handle(group, "ship-holding", func(_ context.Context, w ship.Window) (ship.Holding, error) {
+	fanout.Handle(group, "ship-holding", func(_ context.Context, w layout.Window) (ship.Holding, error) {
 		return voter.Holding(w), nil
 	})
 	fanout.Handle(group, "ship-uploads", func(context.Context, map[string]int64) (*ship.UploadReport, error) {
@@ -77,21 +78,21 @@ func ServeVotes(voter *ship.Shipper, group *fanout.Group, reader *read.Reader) {
 	})
 }
 
-// Reports returns ship.Audit.Members, including this node. The argument is catalogue.Header.Heard.
+// Reports returns listing.Audit.Members, including this node. The argument is catalogue.Header.Heard.
 func (m *Members) Reports(ctx context.Context, heard map[string]int64) map[string]*ship.UploadReport {
 	return askOthers(ctx, "", m.reports, heard, func(string) bool { return true })
 }
 
 // CanOutvote implements ship.Members. Below cluster version 6, a member that rejects the reports may run
 // an older release, and nobody waits for it.
-func (m *Members) CanOutvote(w ship.Window, absent []string) bool {
+func (m *Members) CanOutvote(w layout.Window, absent []string) bool {
 	st := m.state()
 	t := st.TenantWithData(w.Tenant)
 	return t != nil && st.Supports(state.Rulings) && coverage.CanOutvote(st, t, coverage.PeriodOf(w.MinTime, w.MaxTime-1), time.Now().UnixMilli(), absent)
 }
 
 // Quorum implements ship.Members.
-func (m *Members) Quorum(w ship.Window) int {
+func (m *Members) Quorum(w layout.Window) int {
 	st, now, quorum := m.state(), time.Now().UnixMilli(), 1
 	t := st.TenantWithData(w.Tenant)
 	if t == nil {
@@ -117,7 +118,7 @@ func (m *Members) Offers(ctx context.Context) map[string]ship.Offer {
 
 // Holdings implements ship.Members. It asks the nodes that a query of the window would read. Any other
 // node with a block of the window later uploads the samples that are still missing.
-func (m *Members) Holdings(ctx context.Context, w ship.Window) map[string]ship.Holding {
+func (m *Members) Holdings(ctx context.Context, w layout.Window) map[string]ship.Holding {
 	st := m.state()
 	t := st.TenantWithData(w.Tenant)
 	stores := coverage.Stores(st, t, coverage.PeriodOf(w.MinTime, w.MaxTime))

@@ -9,14 +9,14 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/layout"
 )
 
 func TestAWindowHasTheQuorumOfItsRing(t *testing.T) {
 	c := apitest.New(t, func() time.Time { return time.Now().AddDate(-1, 0, 0) }, 3)
 	c.PutTenant("a")
 	m := Members{state: c.State}
-	require.Equal(t, 1, m.Quorum(ship.Window{Tenant: "a", MaxTime: time.Now().UnixMilli()}))
+	require.Equal(t, 1, m.Quorum(layout.Window{Tenant: "a", MaxTime: time.Now().UnixMilli()}))
 	c.Apply(&clusterpb.PutRing{Name: state.DefaultRing, ReplicationFactor: 3})
 	for _, replicas := range [][]uint32{{1, 2}, {1, 2, 3}} {
 		r := c.State().Ring(state.DefaultRing)
@@ -26,6 +26,6 @@ func TestAWindowHasTheQuorumOfItsRing(t *testing.T) {
 	}
 	for _, age := range []time.Duration{0, 100 * 24 * time.Hour} {
 		start := time.Now().Add(-age).UnixMilli()
-		require.Equal(t, 2, m.Quorum(ship.Window{Tenant: "a", MinTime: start, MaxTime: start + 1000}), age)
+		require.Equal(t, 2, m.Quorum(layout.Window{Tenant: "a", MinTime: start, MaxTime: start + 1000}), age)
 	}
 }

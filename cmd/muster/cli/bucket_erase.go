@@ -18,8 +18,9 @@ import (
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/usertext"
 	"github.com/muster-metrics/muster/cluster/state"
-	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/bucket"
+	"github.com/muster-metrics/muster/ship/layout"
+	"github.com/muster-metrics/muster/ship/rewrite"
 )
 
 func bucketEraseCommand(std stdio) *cli.Command {
@@ -55,7 +56,7 @@ type eraseRun struct {
 
 type erasedTenant struct {
 	Tenant string `json:"tenant"`
-	ship.Erased
+	rewrite.Erased
 	Deletions []erasedDeletion `json:"deletions"`
 }
 
@@ -89,8 +90,8 @@ func (e *eraseRun) run() error {
 	}
 	defer scratch.Close()
 	defer os.RemoveAll(scratch.Name())
-	rewriter := ship.Rewriter{Bucket: bucket.NewTimed(bkt, func(context.Context, error) {}), Dir: scratch.Name(), Confirm: e.confirm, Notef: e.notef}
-	eraser := &ship.Eraser{Rewriter: rewriter, DryRun: e.DryRun}
+	rewriter := rewrite.Rewriter{Bucket: bucket.NewTimed(bkt, func(context.Context, error) {}), Dir: scratch.Name(), Confirm: e.confirm, Notef: e.notef}
+	eraser := &rewrite.Eraser{Rewriter: rewriter, DryRun: e.DryRun}
 	var failed error // one tenant must not block the others
 	for _, of := range all.Tenants {
 		if err := e.erase(eraser, of, all.Revision); err != nil {
@@ -155,18 +156,18 @@ func (e *eraseRun) list(ctx context.Context, tenant string) (all admin.Erasures,
 	return all, err
 }
 
-// confirm implements ship.Rewriter.Confirm. The IDs of deletions also identify the tenant's incarnation.
-func (e *eraseRun) confirm(ctx context.Context, of ship.Erasure) error {
+// confirm implements rewrite.Rewriter.Confirm. The IDs of deletions also identify the tenant's incarnation.
+func (e *eraseRun) confirm(ctx context.Context, of rewrite.Erasure) error {
 	now, err := e.list(ctx, of.Target.Tenant)
-	if err == nil && (len(now.Tenants) == 0 || slices.ContainsFunc(of.Deletions, func(was ship.Deletion) bool {
-		return was.Final != 0 && !slices.ContainsFunc(now.Tenants[0].Deletions, func(d ship.Deletion) bool { return d.ID == was.ID && d.Final != 0 })
+	if err == nil && (len(now.Tenants) == 0 || slices.ContainsFunc(of.Deletions, func(was layout.Deletion) bool {
+		return was.Final != 0 && !slices.ContainsFunc(now.Tenants[0].Deletions, func(d layout.Deletion) bool { return d.ID == was.ID && d.Final != 0 })
 	})) {
 		return &failure{Code: exitConflict, Text: "the tenant was replaced, or a deletion was forgotten or has been followed by the next step of series_retention"}
 	}
 	return err
 }
 
-func (e *eraseRun) erase(eraser *ship.Eraser, of ship.Erasure, revision uint64) error {
+func (e *eraseRun) erase(eraser *rewrite.Eraser, of rewrite.Erasure, revision uint64) error {
 	e.notef("listing the blocks of tenant %s\n", of.Target.Tenant)
 	got, err := eraser.Erase(e.c.Context, of)
 	if err != nil {
@@ -189,18 +190,18 @@ func (e *eraseRun) erase(eraser *ship.Eraser, of ship.Erasure, revision uint64) 
 }
 
 // eraseAdvice holds the next step for each obstacle.
-var eraseAdvice = map[ship.Obstacle]string{
-	ship.BlockMarked:      "repeat the command once they are deleted, by default after 48 hours",
-	ship.BlockIncomplete:  "repeat the command once they are uploaded, or deleted after 48 hours",
-	ship.BlockAffected:    "the next run without --dry-run rewrites them",
-	ship.BlockDownsampled: "if their raw blocks still exist, mark them for deletion with `thanos tools bucket mark`, and the Compactor downsamples again; otherwise they have the only copy of other series",
-	ship.BlockForeign:     "this cluster did not upload all their samples; if they belong to this tenant, pass copies to `muster bucket import`, and then mark them for deletion, or delete them if no Thanos Compactor runs",
-	ship.BlockDamaged:     "restore their files or the access to them, and delete only those that are corrupt and have no backup",
-	ship.BlockAmbiguous:   "they do not record whether a label was written with the prefix exported_; delete the series under both names",
+var eraseAdvice = map[rewrite.Obstacle]string{
+	rewrite.BlockMarked:      "repeat the command once they are deleted, by default after 48 hours",
+	rewrite.BlockIncomplete:  "repeat the command once they are uploaded, or deleted after 48 hours",
+	rewrite.BlockAffected:    "the next run without --dry-run rewrites them",
+	rewrite.BlockDownsampled: "if their raw blocks still exist, mark them for deletion with `thanos tools bucket mark`, and the Compactor downsamples again; otherwise they have the only copy of other series",
+	rewrite.BlockForeign:     "this cluster did not upload all their samples; if they belong to this tenant, pass copies to `muster bucket import`, and then mark them for deletion, or delete them if no Thanos Compactor runs",
+	rewrite.BlockDamaged:     "restore their files or the access to them, and delete only those that are corrupt and have no backup",
+	rewrite.BlockAmbiguous:   "they do not record whether a label was written with the prefix exported_; delete the series under both names",
 }
 
 // stepsToErase describes why a deletion is not erased.
-func stepsToErase(d ship.Deletion, left []ship.LeftBlock) (steps []string) {
+func stepsToErase(d layout.Deletion, left []rewrite.LeftBlock) (steps []string) {
 	if d.Final == 0 {
 		return []string{"it can still be undone: repeat the command once it is final"}
 	}
@@ -218,7 +219,7 @@ func stepsToErase(d ship.Deletion, left []ship.LeftBlock) (steps []string) {
 		}
 	}
 	for _, reason := range sortedKeys(blocks) {
-		steps = append(steps, fmt.Sprintf("%s blocks (%s): %s", reason, state.ShortList(blocks[reason]), eraseAdvice[ship.Obstacle(reason)]))
+		steps = append(steps, fmt.Sprintf("%s blocks (%s): %s", reason, state.ShortList(blocks[reason]), eraseAdvice[rewrite.Obstacle(reason)]))
 	}
 	if len(overdue) > 0 {
 		steps = append(steps, fmt.Sprintf("overdue blocks (%s): neither a node nor a Thanos Compactor has deleted them in three days; check the Compactor's --delete-delay and `muster cluster status`, or restore a lost meta.json; they may have the only copy of other series", state.ShortList(overdue)))
@@ -228,7 +229,7 @@ func stepsToErase(d ship.Deletion, left []ship.LeftBlock) (steps []string) {
 
 func (e *eraseRun) print() (exit error) {
 	for _, t := range e.Tenants {
-		if slices.ContainsFunc(t.Left, func(b ship.LeftBlock) bool { return b.Reason.NeedsOperator() }) {
+		if slices.ContainsFunc(t.Left, func(b rewrite.LeftBlock) bool { return b.Reason.NeedsOperator() }) {
 			exit = exitError{exitUnhealthy}
 		}
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/usertext"
 	"github.com/muster-metrics/muster/cmd/muster/cli/export"
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/importer"
 	"github.com/muster-metrics/muster/ship/overlap"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
@@ -59,10 +59,10 @@ type importRun struct {
 	times     [2]int64 // --start and --end
 	reader    importTenant
 	pair      overlap.Pair
-	present   []ship.ImportBlock
-	missing   []ship.ImportBlock
+	present   []importer.ImportBlock
+	missing   []importer.ImportBlock
 	listing   admin.ImportListing // the latest
-	selection ship.Selection
+	selection importer.Selection
 
 	Tenant   string `json:"tenant"`
 	DryRun   bool   `json:"dry_run"`
@@ -92,7 +92,7 @@ func (im *importRun) run(dir string) error {
 	if err != nil {
 		return err
 	}
-	im.selection = ship.Selection{Home: im.Tenant, Split: im.c.Bool("split")}
+	im.selection = importer.Selection{Home: im.Tenant, Split: im.c.Bool("split")}
 	im.selection.Match, err = importSelectors(im.c)
 	if err != nil {
 		return err
@@ -107,7 +107,7 @@ func (im *importRun) run(dir string) error {
 	if gap := export.Shortfall(dir); gap != "" {
 		im.warn(gap)
 	}
-	blocks, err := ship.FindImports(dir, im.listing.Target, added)
+	blocks, err := importer.FindImports(dir, im.listing.Target, added)
 	if err == nil {
 		err = im.applySettings(blocks, added)
 	}
@@ -199,7 +199,7 @@ func (im *importRun) uploadMissing() error {
 }
 
 // preparePair reads the tenant's ha settings, and orders the blocks for them.
-func (im *importRun) preparePair(blocks []ship.ImportBlock, added map[string]string) {
+func (im *importRun) preparePair(blocks []importer.ImportBlock, added map[string]string) {
 	im.reader = importTenant{cl: im.cl, id: im.Tenant}
 	ha, err := im.reader.ha(im.c.Context)
 	if err != nil {
@@ -227,15 +227,15 @@ func (im *importRun) warn(lines ...string) {
 	}
 }
 
-func (im *importRun) skip(b ship.ImportBlock, reason string) {
+func (im *importRun) skip(b importer.ImportBlock, reason string) {
 	im.Skipped[b.ULID.String()] = reason
 	im.notef("skipping %s: %s\n", b.ULID, reason)
 }
 
 // verify checks all checksums, names every damaged block, and warns of overlaps that change the results of queries.
-func (im *importRun) verify(blocks []ship.ImportBlock) error {
+func (im *importRun) verify(blocks []importer.ImportBlock) error {
 	check := overlap.Check{TenantID: im.Tenant, Tenant: &im.reader, HA: im.pair.HA}
-	err := im.verifyEach(overlap.LargestFirst(blocks), "verifying", func(b *ship.ImportBlock) error { return check.Add(im.c.Context, b) })
+	err := im.verifyEach(overlap.LargestFirst(blocks), "verifying", func(b *importer.ImportBlock) error { return check.Add(im.c.Context, b) })
 	if err != nil {
 		return err
 	}
@@ -254,7 +254,7 @@ func (im *importRun) verify(blocks []ship.ImportBlock) error {
 }
 
 // verifyEach calls a function that verifies a block, and names every damaged block.
-func (im *importRun) verifyEach(blocks []*ship.ImportBlock, verb string, verify func(*ship.ImportBlock) error) error {
+func (im *importRun) verifyEach(blocks []*importer.ImportBlock, verb string, verify func(*importer.ImportBlock) error) error {
 	var damaged []string
 	for i, b := range blocks {
 		im.notef("%s %d/%d %s\n", verb, i+1, len(blocks), b.ULID)
@@ -288,7 +288,7 @@ func (im *importRun) warnOfUnread() {
 }
 
 // upload rewrites a block and, except in a dry run, uploads it.
-func (im *importRun) upload(b ship.ImportBlock, position string) error {
+func (im *importRun) upload(b importer.ImportBlock, position string) error {
 	verb, added := "importing", ""
 	if im.DryRun {
 		verb = "would import"

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/api/admin"
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/importer"
 )
 
 // endOfTomorrow is the default end of an import, because a deletion cannot remove samples of the future. It changes
@@ -20,7 +20,7 @@ func endOfTomorrow(nowMs int64) int64 {
 }
 
 // applySettings reads the settings of the split, and applies ignored_external_labels to the names that --label does not have.
-func (im *importRun) applySettings(blocks []ship.ImportBlock, given map[string]string) error {
+func (im *importRun) applySettings(blocks []importer.ImportBlock, given map[string]string) error {
 	var settings struct {
 		Names      []string `json:"ignored_external_labels"`
 		SplitLabel string   `json:"split_tenant_label"`
@@ -37,7 +37,7 @@ func (im *importRun) applySettings(blocks []ship.ImportBlock, given map[string]s
 }
 
 // options uses the flags' text, so that a command with a relative time can be repeated.
-func (im *importRun) options() (o ship.ImportOptions) {
+func (im *importRun) options() (o importer.ImportOptions) {
 	if selectors := matchFlags(im.c); len(selectors) > 0 {
 		o.Series = fmt.Sprintf(" match %q", slices.Sorted(slices.Values(selectors)))
 	}
@@ -48,7 +48,7 @@ func (im *importRun) options() (o ship.ImportOptions) {
 }
 
 // choose returns the blocks that the tenant lacks.
-func (im *importRun) choose(dir string, all []ship.ImportBlock, listing admin.ImportListing) (chosen []ship.ImportBlock, _ error) {
+func (im *importRun) choose(dir string, all []importer.ImportBlock, listing admin.ImportListing) (chosen []importer.ImportBlock, _ error) {
 	im.Skipped = map[string]string{}
 	tenants := map[string]bool{}
 	sources := map[string]bool{} // also those of Cortex
@@ -105,7 +105,7 @@ func (im *importRun) choose(dir string, all []ship.ImportBlock, listing admin.Im
 }
 
 // setAside records a block that has expired or is already imported, and reports whether it is such a block.
-func (im *importRun) setAside(b ship.ImportBlock, listing admin.ImportListing) bool {
+func (im *importRun) setAside(b importer.ImportBlock, listing admin.ImportListing) bool {
 	b.Undoable = listing.UndoableKeys
 	switch {
 	case hasExpired(b, listing):
@@ -120,7 +120,7 @@ func (im *importRun) setAside(b ship.ImportBlock, listing admin.ImportListing) b
 }
 
 // hasExpired reports whether a block is past the tenant's bucket_retention.
-func hasExpired(b ship.ImportBlock, listing admin.ImportListing) bool {
+func hasExpired(b importer.ImportBlock, listing admin.ImportListing) bool {
 	return listing.ExpiredMs > 0 && b.MaxTime <= listing.ExpiredMs
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/usertext"
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/importer"
 )
 
 // importLabels parses --label. A value may be quoted, as in Thanos' flags.
@@ -25,7 +25,7 @@ func importLabels(c *cli.Context) (map[string]string, error) {
 		if !ok {
 			return nil, usageError(fmt.Errorf(`--label %q: want NAME=VALUE, or 'NAME="VALUE"' if the value has a comma`, pair))
 		}
-		if !ship.IsImportLabel(name, value) {
+		if !importer.IsImportLabel(name, value) {
 			return nil, usageError(fmt.Errorf("--label %q: want NAME=VALUE, with a name that does not start with __", pair))
 		}
 		if _, repeated := added[name]; repeated {

@@ -12,7 +12,8 @@ import (
 
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/cluster/state"
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/importer"
+	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/ship/shell"
 )
 
@@ -24,25 +25,25 @@ type importRecord struct {
 	Deletions []uint64 `json:"deletions,omitempty"`
 
 	undoable   bool
-	offered    []ship.ImportBlock
+	offered    []importer.ImportBlock
 	searched   map[uint64]bool     // the deletions that were compared with the blocks
-	current    ship.Deletions      // as of the last listing
+	current    layout.Deletions    // as of the last listing
 	matches    map[string][]uint64 // deletions by block directory
 	hiding     []uint64            // the deletions that fail a repeated import
 	unsearched error
 }
 
 // prepareRecord takes the blocks to import, and those that are already imported.
-func (im *importRun) prepareRecord(listing admin.ImportListing, blocks []ship.ImportBlock) {
+func (im *importRun) prepareRecord(listing admin.ImportListing, blocks []importer.ImportBlock) {
 	im.importRecord = importRecord{undoable: listing.Undoable, offered: blocks, searched: map[uint64]bool{}, matches: map[string][]uint64{}}
 	im.findDeletions(listing.Deletions)
 }
 
 // findDeletions compares the blocks with the deletions that are new since the last call.
-func (im *importRun) findDeletions(all ship.Deletions) {
+func (im *importRun) findDeletions(all layout.Deletions) {
 	r := &im.importRecord
 	r.current = all
-	fresh := slices.DeleteFunc(slices.Clone(all), func(d ship.Deletion) bool { return r.searched[d.ID] })
+	fresh := slices.DeleteFunc(slices.Clone(all), func(d layout.Deletion) bool { return r.searched[d.ID] })
 	for _, d := range fresh {
 		r.searched[d.ID] = true
 	}
@@ -56,7 +57,7 @@ func (im *importRun) findDeletions(all ship.Deletions) {
 }
 
 // sendBlock uploads a stream of the block. The first upload gives the import its number.
-func (im *importRun) sendBlock(b ship.ImportBlock, stream io.Reader) error {
+func (im *importRun) sendBlock(b importer.ImportBlock, stream io.Reader) error {
 	r := &im.importRecord
 	if r.undoable && r.Number == 0 {
 		var started admin.StartedImport
@@ -81,7 +82,7 @@ func (im *importRun) sendBlock(b ship.ImportBlock, stream io.Reader) error {
 func (im *importRun) reportDeletions() {
 	r := &im.importRecord
 	for _, d := range r.current {
-		if !slices.ContainsFunc(r.offered, func(b ship.ImportBlock) bool { return slices.Contains(r.matches[b.Dir], d.ID) }) {
+		if !slices.ContainsFunc(r.offered, func(b importer.ImportBlock) bool { return slices.Contains(r.matches[b.Dir], d.ID) }) {
 			continue
 		}
 		r.Deletions = append(r.Deletions, d.ID)
@@ -98,7 +99,7 @@ func (im *importRun) reportDeletions() {
 
 // checkFormerSteps refuses the import if a step of a former series_retention would remove samples that the tenant now keeps.
 func (im *importRun) checkFormerSteps() error {
-	steps := slices.DeleteFunc(slices.Clone(im.listing.Deletions), func(d ship.Deletion) bool { return !d.IsExpiry() })
+	steps := slices.DeleteFunc(slices.Clone(im.listing.Deletions), func(d layout.Deletion) bool { return !d.IsExpiry() })
 	expiring, err := im.listing.Expiring.Compile()
 	for i := 0; i < len(im.missing) && err == nil; i++ {
 		var ids []uint64
@@ -118,7 +119,7 @@ func (im *importRun) formerStepFailure(id uint64) *failure {
 	}
 }
 
-func (im *importRun) deletionWarning(d ship.Deletion) string {
+func (im *importRun) deletionWarning(d layout.Deletion) string {
 	if d.IsExpiry() {
 		return fmt.Sprintf("series_retention keeps some series of these blocks for only %s, so their samples before %s are not kept",
 			model.Duration(time.Duration(d.KeepMs)*time.Millisecond), state.TimeText(d.EndMs+1))

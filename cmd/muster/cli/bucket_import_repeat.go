@@ -6,7 +6,8 @@ import (
 	"strings"
 
 	"github.com/muster-metrics/muster/api/admin"
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/importer"
+	"github.com/muster-metrics/muster/ship/layout"
 )
 
 // findHidden finds the deletions that hide samples of earlier imports although the tenant's series_retention keeps them.
@@ -22,7 +23,7 @@ func (im *importRun) findHidden(before admin.ImportListing) error {
 		if !isRepeated {
 			continue
 		}
-		var suspects ship.Deletions
+		var suspects layout.Deletions
 		for _, d := range r.current {
 			if slices.Contains(r.matches[b.Dir], d.ID) && !slices.Contains(r.hiding, d.ID) && im.failsRepeat(d, first) {
 				suspects = append(suspects, d)
@@ -39,9 +40,9 @@ func (im *importRun) findHidden(before admin.ImportListing) error {
 
 // failsRepeat reports whether a deletion that selects samples of a block fails the repetition of the import with the
 // number first. That import has warned of an older deletion, and succeeded. Both numbers are revisions.
-func (im *importRun) failsRepeat(d ship.Deletion, first uint64) bool {
+func (im *importRun) failsRepeat(d layout.Deletion, first uint64) bool {
 	if d.IsExpiry() {
-		return !slices.ContainsFunc(im.listing.Expiring, func(rule ship.Deletion) bool { return rule.LossID() == d.LossID() })
+		return !slices.ContainsFunc(im.listing.Expiring, func(rule layout.Deletion) bool { return rule.LossID() == d.LossID() })
 	}
 	return d.ID > first
 }
@@ -97,7 +98,7 @@ func (im *importRun) checkStillPresent() error {
 func (im *importRun) warnOfLosses() {
 	var damaged, missing []string
 	for _, l := range im.listing.Losses {
-		overlaps := func(b ship.ImportBlock) bool { return l.MinTime <= b.Times().Maxt && b.Times().Mint < l.MaxTime }
+		overlaps := func(b importer.ImportBlock) bool { return l.MinTime <= b.Times().Maxt && b.Times().Mint < l.MaxTime }
 		switch {
 		case !slices.ContainsFunc(im.offered, overlaps):
 		case l.Damage != "":

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/muster-metrics/muster/cluster/state"
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/importer"
 	"github.com/muster-metrics/muster/ship/shell"
 )
 
@@ -17,7 +17,7 @@ import (
 const maxNamedTenants = 20
 
 // plan returns an import for each tenant that gets series.
-func (im *importRun) plan(dir string, all []ship.ImportBlock) ([]*importRun, error) {
+func (im *importRun) plan(dir string, all []importer.ImportBlock) ([]*importRun, error) {
 	s := &im.selection
 	if s.Split && s.Label == "" {
 		return nil, &failure{Code: exitUsage, Text: "--split needs the setting split_tenant_label, which is empty", Next: "run `muster settings set split_tenant_label=NAME`, which also applies to writes, or select series with --match"}
@@ -61,26 +61,26 @@ func (im *importRun) plan(dir string, all []ship.ImportBlock) ([]*importRun, err
 }
 
 // selectSeries verifies the blocks, and adds them to the selection.
-func (im *importRun) selectSeries(blocks []ship.ImportBlock) error {
-	var order []*ship.ImportBlock
+func (im *importRun) selectSeries(blocks []importer.ImportBlock) error {
+	var order []*importer.ImportBlock
 	for i := range blocks {
 		order = append(order, &blocks[i])
 	}
-	err := im.verifyEach(order, "reading", func(b *ship.ImportBlock) error {
+	err := im.verifyEach(order, "reading", func(b *importer.ImportBlock) error {
 		shares, err := im.selection.Add(im.c.Context, *b)
 		if err == nil && shares == 0 {
 			im.skip(*b, "it has no series to import")
 		}
 		return err
 	})
-	if errors.Is(err, ship.ErrTooManyTenants) {
-		return &failure{Code: exitFailed, Text: fmt.Sprintf("nothing was imported: %v in the label %s", ship.ErrTooManyTenants, im.selection.Label), Next: "import fewer tenants at a time, with --match"}
+	if errors.Is(err, importer.ErrTooManyTenants) {
+		return &failure{Code: exitFailed, Text: fmt.Sprintf("nothing was imported: %v in the label %s", importer.ErrTooManyTenants, im.selection.Label), Next: "import fewer tenants at a time, with --match"}
 	}
 	return err
 }
 
 // take sorts the tenant's shares of the blocks into expired, present and missing ones.
-func (im *importRun) take(shares []ship.ImportBlock) {
+func (im *importRun) take(shares []importer.ImportBlock) {
 	for _, b := range shares {
 		b = b.For(im.listing.Target)
 		if !im.setAside(b, im.listing) {

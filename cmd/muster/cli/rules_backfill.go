@@ -14,7 +14,7 @@ import (
 	"github.com/muster-metrics/muster/api/rules"
 	"github.com/muster-metrics/muster/api/usertext"
 	"github.com/muster-metrics/muster/cmd/muster/cli/rulebackfill"
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/importer"
 )
 
 func rulesBackfill(std stdio) *cli.Command {
@@ -70,7 +70,7 @@ func (b *backfillRun) run() error {
 	if err != nil {
 		return b.failure(err)
 	}
-	if b.missing, err = ship.FindImports(o.Dir, b.listing.Target, nil); err != nil {
+	if b.missing, err = importer.FindImports(o.Dir, b.listing.Target, nil); err != nil {
 		return err
 	}
 	if len(b.missing) > 0 {

@@ -18,7 +18,7 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/layout"
 )
 
 // historyBed is a cluster with a bucket in a directory and the tenant a. It lists the bucket every listingInterval.
@@ -83,7 +83,7 @@ func (b *historyBed) newBlock(f func()) string {
 // importOld imports 2,000 samples of the metric old.
 func (b *historyBed) importOld(age time.Duration) string {
 	return b.newBlock(func() {
-		b.cli(0, "bucket", "import", "-t", "a", blockToImport(b.t, b.t.TempDir(), 2, age, ship.Thanos{}))
+		b.cli(0, "bucket", "import", "-t", "a", blockToImport(b.t, b.t.TempDir(), 2, age, layout.Thanos{}))
 	})
 }
 

@@ -25,8 +25,8 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/scripts/testkit/miniotest"
-	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/listing"
 )
 
 // rcloneRemote returns rclone's name for a bucket of miniotest.
@@ -37,7 +37,7 @@ func rcloneRemote(t *testing.T, conf string) string {
 }
 
 func listBlocks(t *testing.T, conf string) []catalogue.Block {
-	inventory := ship.Inventory{Bucket: openBucket(t, conf)}
+	inventory := listing.Inventory{Bucket: openBucket(t, conf)}
 	require.NoError(t, inventory.List(t.Context()))
 	require.NoError(t, inventory.Count(t.Context()))
 	return inventory.Catalogue().Blocks
@@ -78,7 +78,7 @@ func TestMovingToAnotherBucketAsTheManualSays(t *testing.T) {
 			acknowledged.Add(seriesPerMetric)
 		})
 	})
-	inventory := ship.Inventory{Bucket: openBucket(t, former)}
+	inventory := listing.Inventory{Bucket: openBucket(t, former)}
 	awaitUpload := func() {
 		blocks := -1
 		await("another block is in the old bucket", func() error {

@@ -18,7 +18,7 @@ import (
 
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/scripts/testkit"
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/layout"
 )
 
 // thanosBed is a cluster whose bucket holds one old sample each for team-a and team-b.
@@ -87,7 +87,7 @@ func (b thanosBed) blockLabels() (all []labels.Labels) {
 	files, err := filepath.Glob(filepath.Join(b.bucket, "*", "meta.json"))
 	require.NoError(b.t, err)
 	for _, file := range files {
-		var meta ship.Meta
+		var meta layout.Meta
 		text, _ := os.ReadFile(file)
 		if _, err := os.Stat(filepath.Join(filepath.Dir(file), "deletion-mark.json")); err != nil && json.Unmarshal(text, &meta) == nil {
 			all = append(all, labels.FromMap(meta.Thanos.Labels))

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/layout"
 )
 
 const twoMonths = 60 * 24 * time.Hour
@@ -67,7 +67,7 @@ func TestARestoredClusterResumesByItself(t *testing.T) {
 		i := b.restore(backup)
 		b.cli(i, "tenant", "delete", "a", "--now")
 		b.cli(i, "tenant", "create", "b")
-		block := blockToImport(t, t.TempDir(), 1, twoMonths, ship.Thanos{})
+		block := blockToImport(t, t.TempDir(), 1, twoMonths, layout.Thanos{})
 		b.shows(i, "muster bucket take-over", "bucket", "import", "-t", "b", block)
 		time.Sleep(28 * time.Minute)
 		b.cli(i, "bucket", "import", "-t", "b", block)
@@ -109,7 +109,7 @@ func TestADeletionErasesTheBlocksOfATenantThatTheBackupLacks(t *testing.T) {
 	withHistory(t, 1, func(t *testing.T, b *historyBed) {
 		backup := b.backup()
 		b.cli(0, "tenant", "create", "b")
-		b.cli(0, "bucket", "import", "-t", "b", blockToImport(t, t.TempDir(), 1, twoMonths, ship.Thanos{}))
+		b.cli(0, "bucket", "import", "-t", "b", blockToImport(t, t.TempDir(), 1, twoMonths, layout.Thanos{}))
 		b.stop(0)
 		i := b.restore(backup)
 		b.cli(i, "bucket", "take-over")
@@ -123,7 +123,7 @@ func TestADeletionErasesTheBlocksOfATenantThatTheBackupLacks(t *testing.T) {
 
 func TestARehearsalAsTheManualSays(t *testing.T) {
 	withHistory(t, 1, func(t *testing.T, b *historyBed) {
-		b.cli(0, "bucket", "import", "-t", "a", blockToImport(t, t.TempDir(), 2, 30*24*time.Hour+time.Minute, ship.Thanos{}))
+		b.cli(0, "bucket", "import", "-t", "a", blockToImport(t, t.TempDir(), 2, 30*24*time.Hour+time.Minute, layout.Thanos{}))
 		file := filepath.Join(b.dir, "objstore.yml")
 		require.NoError(t, os.WriteFile(file, bucketConfig(b.bucket), 0o600))
 		i := b.spare()

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cmd/muster/server"
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/layout"
 )
 
 func TestADeletionReportsWhatItMatched(t *testing.T) {
@@ -26,7 +26,7 @@ func TestADeletionReportsWhatItMatched(t *testing.T) {
 		b.cli(0, "tenant", "create", "a", "--shards", "all")
 		b.write(0, "a", batch("m", 3, time.Now().UnixMilli())...)
 		b.write(0, "a", batch("spread", 60, time.Now().UnixMilli())...)
-		b.cli(0, "bucket", "import", "-t", "a", blockToImport(t, t.TempDir(), 5, 48*time.Hour, ship.Thanos{}))
+		b.cli(0, "bucket", "import", "-t", "a", blockToImport(t, t.TempDir(), 5, 48*time.Hour, layout.Thanos{}))
 
 		for selector, hint := range map[string]string{`m{tenant_id="a"}`: "omit tenant_id", `{__name__=~"ol"}`: "the whole value", "typo": "check the selectors"} {
 			require.Contains(t, remove(selector, "--dry-run"), hint)

@@ -12,7 +12,7 @@ import (
 
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/scripts/testkit"
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/ship/recheck"
 )
 
@@ -32,7 +32,7 @@ func TestNodesReadImportedBlocksWithoutAGateway(t *testing.T) {
 			})
 		}
 		b.cli(0, "tenant", "create", "a")
-		blockToImport(t, dir, 1, time.Hour, ship.Thanos{})
+		blockToImport(t, dir, 1, time.Hour, layout.Thanos{})
 		require.Contains(t, b.cli(1, "bucket", "import", "-t", "a", "--timeout", "1m", dir), "can be queried")
 		count := []string{"query", "-t", "a", "-o", "json", `sum(count_over_time({__name__=~".+"}[1y]))`}
 		require.Contains(t, b.cli(0, count...), `"1000"`)

@@ -17,7 +17,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/layout"
 )
 
 func TestQueriesStayCompleteWhileTheBucketIsErased(t *testing.T) {
@@ -28,8 +28,8 @@ func TestQueriesStayCompleteWhileTheBucketIsErased(t *testing.T) {
 		b := slottedBed(t, 2, 1, fewSlots, func(c *server.Config) { c.Bucket, c.StoreGateway.Shards = []byte(conf), [][]string{{g.Address}} })
 		b.cli(0, "settings", "set", "history=read")
 		b.cli(0, "tenant", "create", "a")
-		blockToImport(t, dir, 3, 5*time.Hour, ship.Thanos{})
-		blockToImport(t, dir, 1, 9*time.Hour, ship.Thanos{}) // has only the deleted series
+		blockToImport(t, dir, 3, 5*time.Hour, layout.Thanos{})
+		blockToImport(t, dir, 1, 9*time.Hour, layout.Thanos{}) // has only the deleted series
 		b.cli(0, "bucket", "import", "-t", "a", "--no-wait", dir)
 		b.relist()
 		require.NoError(t, g.Sync(bucket))
@@ -80,7 +80,7 @@ func TestQueriesStayCompleteWhileTheBucketIsErased(t *testing.T) {
 		require.Contains(t, msg, fmt.Sprint("hidden or erased by deletion ", record().GetId()))
 		require.Equal(t, exitConflict, code)
 
-		foreign := blockToImport(t, bucket, 1, time.Hour, ship.Thanos{Labels: map[string]string{"tenant_id": "a"}})
+		foreign := blockToImport(t, bucket, 1, time.Hour, layout.Thanos{Labels: map[string]string{"tenant_id": "a"}})
 		erase()
 		require.NoError(t, os.RemoveAll(foreign))
 		erase("--dry-run")

@@ -30,8 +30,8 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/scripts/testkit/miniotest"
-	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/bucket"
+	"github.com/muster-metrics/muster/ship/layout"
 )
 
 // newS3Bucket returns the configuration of an empty bucket: with versioning in MinIO if minio is on the PATH,
@@ -67,9 +67,9 @@ func uploadBlock(t *testing.T, to objstore.Bucket, external map[string]string, s
 	require.NoError(t, err)
 	require.NoError(t, w.Close())
 	dir := filepath.Join(parent, id.String())
-	var meta ship.Meta
+	var meta layout.Meta
 	require.NoError(t, json.Unmarshal([]byte(readText(t, filepath.Join(dir, "meta.json"))), &meta))
-	meta.Thanos = ship.Thanos{Labels: external, Source: "receive"}
+	meta.Thanos = layout.Thanos{Labels: external, Source: "receive"}
 	text, err := json.Marshal(meta)
 	require.NoError(t, err)
 	for _, name := range []string{"chunks/000001", "index"} {

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cmd/muster/server"
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/layout"
 )
 
 func TestBucketImportWithoutAGatewayWarnsAndEnds(t *testing.T) {
@@ -19,7 +19,7 @@ func TestBucketImportWithoutAGatewayWarnsAndEnds(t *testing.T) {
 		})
 		b.cli(0, "settings", "set", "history=off")
 		b.cli(0, "tenant", "create", "a")
-		blockToImport(t, dir, 1, time.Hour, ship.Thanos{})
+		blockToImport(t, dir, 1, time.Hour, layout.Thanos{})
 		out, msg, code := b.try(1, "bucket", "import", "-t", "a", "--timeout", "1m", dir)
 		require.Zero(t, code, msg)
 		require.Contains(t, out, "imported 1000 samples")

@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cmd/muster/server"
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/layout"
 )
 
 // scrapedBlock writes a block with a sample per second for two instances, and returns its directory.
@@ -117,18 +117,18 @@ func TestTwoImportsOfAPairGiveOneServersSamples(t *testing.T) {
 func TestOrdinaryBlocksImport(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b, dir := newOverlapBed(t), t.TempDir()
-		blockToImport(t, dir, 1, -48*time.Hour, ship.Thanos{})
+		blockToImport(t, dir, 1, -48*time.Hour, layout.Thanos{})
 		require.Regexp(t, "(?s)imported 0 samples.*it starts in the future", b.imports("", dir))
 		require.Contains(t, b.imports("--dry-run --end 2200-01-01", dir), "imported 1000 samples")
-		require.Contains(t, b.imports("--dry-run", blockToImport(t, t.TempDir(), 1, -2*time.Hour, ship.Thanos{})), "imported 1000 samples")
+		require.Contains(t, b.imports("--dry-run", blockToImport(t, t.TempDir(), 1, -2*time.Hour, layout.Thanos{})), "imported 1000 samples")
 		require.Contains(t, b.imports("--dry-run", scrapedBlock(t, "m", time.Now().Truncate(24*time.Hour).Add(48*time.Hour-time.Minute).UnixMilli(), 600, 1)), "skipping the part")
 
 		for _, ingester := range []string{"1", "2"} {
-			blockToImport(t, dir, 1, time.Minute, ship.Thanos{Labels: map[string]string{"__org_id__": "x", "__ingester_id__": ingester, "ring": ingester}})
+			blockToImport(t, dir, 1, time.Minute, layout.Thanos{Labels: map[string]string{"__org_id__": "x", "__ingester_id__": ingester, "ring": ingester}})
 		}
 		b.cli(0, "settings", "set", "ignored_external_labels=ring,a")
 		require.NotContains(t, b.imports("--dry-run", dir), "several tenants")
-		blockToImport(t, dir, 1, time.Hour, ship.Thanos{Labels: map[string]string{"__org_id__": "y"}})
+		blockToImport(t, dir, 1, time.Hour, layout.Thanos{Labels: map[string]string{"__org_id__": "y"}})
 		require.Contains(t, b.imports("--dry-run", dir), "several tenants")
 		b.imports("--source-tenant x --label", `a=1, site="Austin, TX,c=3",b="2"`, dir)
 		require.Len(t, b.query(0, "-t", "a", "old"), 1)

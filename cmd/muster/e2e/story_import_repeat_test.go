@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cmd/muster/cli"
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/layout"
 )
 
 // failToImport expects a conflict from an import into the tenant a, and returns the messages.
@@ -112,10 +112,10 @@ func TestARepeatedImportFailsForALaterDeletion(t *testing.T) {
 func TestAnImportThatFailsForADeletionStillUploadsItsNewBlocks(t *testing.T) {
 	withHistory(t, 1, func(t *testing.T, b *historyBed) {
 		dir := t.TempDir()
-		blockToImport(t, dir, 2, twoMonths, ship.Thanos{})
+		blockToImport(t, dir, 2, twoMonths, layout.Thanos{})
 		b.importWith(nil, dir)
 		b.cli(0, "series", "delete", "-t", "a", `{i="0000"}`)
-		blockToImport(t, dir, 2, 2*twoMonths, ship.Thanos{})
+		blockToImport(t, dir, 2, 2*twoMonths, layout.Thanos{})
 		b.failToImport(dir)
 		require.Equal(t, "2000 complete", b.result(0))
 	})
@@ -143,8 +143,8 @@ func (b *historyBed) importWithHook(ctx context.Context, hook *progressHook, arg
 func TestAnImportFailsIfASkippedBlockVanishesMeanwhile(t *testing.T) {
 	withHistory(t, 1, func(t *testing.T, b *historyBed) {
 		dir := t.TempDir()
-		earlier := b.importAsBlock(blockToImport(t, dir, 1, twoMonths, ship.Thanos{}))
-		blockToImport(t, dir, 1, 2*twoMonths, ship.Thanos{})
+		earlier := b.importAsBlock(blockToImport(t, dir, 1, twoMonths, layout.Thanos{}))
+		blockToImport(t, dir, 1, 2*twoMonths, layout.Thanos{})
 		hook := &progressHook{prefix: "importing", call: func() { require.NoError(t, os.RemoveAll(earlier)) }}
 		require.Equal(t, 4, b.importWithHook(t.Context(), hook, dir))
 		require.Contains(t, hook.text.String(), "was undone or lost while this import ran")
@@ -157,8 +157,8 @@ func TestAnInterruptedImportNeitherSucceedsNorWarns(t *testing.T) {
 	withHistory(t, 1, func(t *testing.T, b *historyBed) {
 		b.cli(0, "series", "delete", "-t", "a", "other")
 		dir := t.TempDir()
-		b.importWith(nil, blockToImport(t, dir, 1, twoMonths, ship.Thanos{}))
-		blockToImport(t, dir, 1, twoMonths, ship.Thanos{Downsample: ship.Downsample{Resolution: 300_000}})
+		b.importWith(nil, blockToImport(t, dir, 1, twoMonths, layout.Thanos{}))
+		blockToImport(t, dir, 1, twoMonths, layout.Thanos{Downsample: layout.Downsample{Resolution: 300_000}})
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		hook := &progressHook{prefix: "skipping", call: cancel}

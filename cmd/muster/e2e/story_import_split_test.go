@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/layout"
 )
 
 func (b undoBed) refusedImport(code int, args ...string) string {
@@ -24,7 +24,7 @@ func (b undoBed) refusedImport(code int, args ...string) string {
 func TestAnImportSelectsSeries(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := newUndoBed(t, 1)
-		dir := blockToImport(t, t.TempDir(), 5, 721*time.Hour, ship.Thanos{})
+		dir := blockToImport(t, t.TempDir(), 5, 721*time.Hour, layout.Thanos{})
 		for _, mistyped := range []string{"", "{}", "i=0000", `{i="0000"`, `old,{i="0000"}`, "old[5m]", `{i=~"("}`} {
 			require.Contains(t, b.refusedImport(exitUsage, "--match", mistyped, dir), "--match")
 		}
@@ -47,7 +47,7 @@ func TestASplitImportContinuesTheSeriesOfWrites(t *testing.T) {
 		b := newUndoBed(t, 1)
 		b.cli(0, "settings", "set", "split_tenant_label=i")
 		dir := t.TempDir()
-		blockToImport(t, dir, 3, 721*time.Hour, ship.Thanos{})
+		blockToImport(t, dir, 3, 721*time.Hour, layout.Thanos{})
 		b.cli(0, "tenant", "create", "0000")
 		require.Contains(t, b.bring("--dry-run", dir), `other tenants, such as "0000", "0001", "0002"`)
 		require.Contains(t, b.bring("--dry-run", "-t", "0000", "--match", `{i="0000"}`, dir), "would keep the label i")
@@ -84,7 +84,7 @@ func TestAKeptSplitLabelContinuesTheSeriesOfWrites(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := newUndoBed(t, 1)
 		require.NotContains(t, b.messagesOf(0, "settings", "set", "split_tenant_label=i", "keep_split_label=true"), "anew")
-		dir := blockToImport(t, t.TempDir(), 2, 721*time.Hour, ship.Thanos{})
+		dir := blockToImport(t, t.TempDir(), 2, 721*time.Hour, layout.Thanos{})
 		b.cli(0, "tenant", "create", "0000")
 		b.cli(0, "tenant", "create", "0001")
 		write := func() {

@@ -19,13 +19,13 @@ import (
 	"github.com/muster-metrics/muster/cluster/network"
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
 // blockToImport writes a block with 1000 samples, or 8 KiB, in each series, and returns its directory.
-func blockToImport(t *testing.T, parent string, series int, age time.Duration, thanos ship.Thanos) string {
+func blockToImport(t *testing.T, parent string, series int, age time.Duration, thanos layout.Thanos) string {
 	id, chunk, start := ulid.Make(), chunkenc.NewXORChunk(), time.Now().Add(-age).UnixMilli()
 	app, err := chunk.Appender()
 	require.NoError(t, err)
@@ -43,7 +43,7 @@ func blockToImport(t *testing.T, parent string, series int, age time.Duration, t
 	meta, err := w.Finish(t.Context())
 	require.NoError(t, err)
 	meta.ULID, meta.Version = id, 1
-	require.NoError(t, durable.WriteJSON(filepath.Join(dir, "meta.json"), ship.Meta{BlockMeta: meta, Thanos: thanos}))
+	require.NoError(t, durable.WriteJSON(filepath.Join(dir, "meta.json"), layout.Meta{BlockMeta: meta, Thanos: thanos}))
 	return dir
 }
 
@@ -67,11 +67,11 @@ func TestBucketImportSelectsVerifiesAndWaits(t *testing.T) {
 		}
 		run(0, "", exitFailed, 0, "has no blocks")
 
-		x := ship.Thanos{Labels: map[string]string{"tenant_id": "x", "receive_replica": "r", "site": "fra"}}
+		x := layout.Thanos{Labels: map[string]string{"tenant_id": "x", "receive_replica": "r", "site": "fra"}}
 		blockToImport(t, dir, 600, time.Hour, x) // exceeds the limit on other request bodies
 		last := blockToImport(t, dir, 1, time.Hour, x)
 		blockToImport(t, dir, 1, 400*24*time.Hour, x)
-		blockToImport(t, dir, 1, time.Hour, ship.Thanos{Labels: x.Labels, Downsample: ship.Downsample{Resolution: 300_000}})
+		blockToImport(t, dir, 1, time.Hour, layout.Thanos{Labels: x.Labels, Downsample: layout.Downsample{Resolution: 300_000}})
 		require.NoError(t, os.WriteFile(filepath.Join(blockToImport(t, dir, 1, time.Hour, x), "deletion-mark.json"), nil, 0o600))
 		require.NoError(t, os.Mkdir(last+".tmp-for-creation", 0o700))
 		require.NoError(t, os.MkdirAll(filepath.Join(dir, "wal", "checkpoint.1"), 0o700))
@@ -91,7 +91,7 @@ func TestBucketImportSelectsVerifiesAndWaits(t *testing.T) {
 		}
 		run(1, "--no-wait -o json", 0, 2, `"present_blocks": 2`, `"queryable": false`)
 
-		blockToImport(t, dir, 1, time.Hour, ship.Thanos{Labels: map[string]string{"tenant_id": "y"}})
+		blockToImport(t, dir, 1, time.Hour, layout.Thanos{Labels: map[string]string{"tenant_id": "y"}})
 		run(1, "", exitUsage, 2, `several tenants: ["x" "y"]`)
 		run(1, "--no-wait --source-tenant y", 0, 3)
 		run(1, "--no-wait --source-tenant y --label site=ams", 0, 4)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/layout"
 )
 
 // importWith imports into the tenant a, and returns the command's output.
@@ -28,8 +28,8 @@ func TestUndoingAnImportKeepsWhatAnotherHasSelected(t *testing.T) {
 	withHistory(t, 1, func(t *testing.T, b *historyBed) {
 		dir := t.TempDir()
 		cut := time.Now().Add(-72*time.Hour + 500*time.Millisecond).Truncate(time.Millisecond).Format(time.RFC3339Nano)
-		older := blockToImport(t, dir, 2, 72*time.Hour, ship.Thanos{})
-		blockToImport(t, dir, 2, 48*time.Hour, ship.Thanos{})
+		older := blockToImport(t, dir, 2, 72*time.Hour, layout.Thanos{})
+		blockToImport(t, dir, 2, 48*time.Hour, layout.Thanos{})
 		for _, c := range []struct {
 			first, second []string
 			want          string
@@ -60,7 +60,7 @@ func TestSeveralDeletionsFilterAnImportedBlock(t *testing.T) {
 			b.cli(0, "series", "delete", "-t", "a", "--now", fmt.Sprintf(`{i="%04d"}`, i))
 		}
 		time.Sleep(time.Minute)
-		require.Contains(t, b.importWith(nil, blockToImport(t, t.TempDir(), 4, 72*time.Hour, ship.Thanos{})), "imported 1000 samples")
+		require.Contains(t, b.importWith(nil, blockToImport(t, t.TempDir(), 4, 72*time.Hour, layout.Thanos{})), "imported 1000 samples")
 		require.Equal(t, "1000 complete", b.result(0))
 	})
 }

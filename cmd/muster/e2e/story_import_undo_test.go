@@ -11,7 +11,7 @@ import (
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/layout"
 )
 
 // undoBed is a cluster with a bucket and the tenant a.
@@ -55,8 +55,8 @@ func (b undoBed) requireSamples(want int) {
 func TestAnImportCanBeUndoneUntilItIsMergedWithAnother(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := newUndoBed(t, 2)
-		b.bring(blockToImport(t, t.TempDir(), 1, 721*time.Hour, ship.Thanos{}))
-		dir := blockToImport(t, t.TempDir(), 2, 722*time.Hour, ship.Thanos{})
+		b.bring(blockToImport(t, t.TempDir(), 1, 721*time.Hour, layout.Thanos{}))
+		dir := blockToImport(t, t.TempDir(), 2, 722*time.Hour, layout.Thanos{})
 		out := b.bring(dir)
 		number := fmt.Sprint(b.lastImport().Number)
 		require.Contains(t, out, "muster bucket undo-import --tenant a "+number)
@@ -89,8 +89,8 @@ func TestAnUndoneImportIsNotReadFromAGatewayThatStillHasIt(t *testing.T) {
 		g := apitest.NewGateway(t)
 		b := newUndoBed(t, 1, []string{g.Address})
 		b.cli(0, "settings", "set", "history=off")
-		b.bring("--no-wait", blockToImport(t, t.TempDir(), 1, 721*time.Hour, ship.Thanos{}))
-		b.bring("--no-wait", blockToImport(t, t.TempDir(), 2, 722*time.Hour, ship.Thanos{}))
+		b.bring("--no-wait", blockToImport(t, t.TempDir(), 1, 721*time.Hour, layout.Thanos{}))
+		b.bring("--no-wait", blockToImport(t, t.TempDir(), 2, 722*time.Hour, layout.Thanos{}))
 		require.NoError(t, g.Sync(b.bucket))
 		b.requireSamples(3000)
 		b.cli(0, "bucket", "undo-import", "-t", "a", fmt.Sprint(b.lastImport().Number))
@@ -101,7 +101,7 @@ func TestAnUndoneImportIsNotReadFromAGatewayThatStillHasIt(t *testing.T) {
 func TestAnImportNamesItsDeletionsAndRestoresWhatTheyRemoved(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := newUndoBed(t, 1)
-		dir := blockToImport(t, t.TempDir(), 3, 721*time.Hour, ship.Thanos{})
+		dir := blockToImport(t, t.TempDir(), 3, 721*time.Hour, layout.Thanos{})
 		b.cli(0, "series", "delete", "-t", "a", `old{i="0000"}`)
 		b.cli(0, "series", "delete", "-t", "a", "--now", `old{i="0001"}`)
 		b.cli(0, "series", "delete", "-t", "a", "other")

@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/layout"
 )
 
 func TestARaisedRetentionWithdrawsOnlyItsOwnMarks(t *testing.T) {
@@ -156,7 +156,7 @@ func TestAnArchivedBlockStopsNoOtherWork(t *testing.T) {
 		b.awaitListing()
 		require.Equal(t, 2, b.marks())
 
-		foreign := filepath.Base(blockToImport(t, b.bucket, 1, twoMonths, ship.Thanos{}))
+		foreign := filepath.Base(blockToImport(t, b.bucket, 1, twoMonths, layout.Thanos{}))
 		b.faults.Archived.Store(&foreign)
 		b.importOld(twoMonths)
 		b.await("the expired blocks are deleted", func() bool { return b.marks() == 0 })

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/scripts/testkit"
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/layout"
 )
 
 func TestAThanosCompactorWithItsOwnRetentionCausesNoLoss(t *testing.T) {
@@ -28,7 +28,7 @@ func TestAThanosCompactorWithItsOwnRetentionCausesNoLoss(t *testing.T) {
 	for _, age := range []time.Duration{twoMonths, 3 * twoMonths} {
 		window := time.Now().Add(-age).Truncate(8 * time.Hour)
 		for i := range time.Duration(6) {
-			blockToImport(t, dir, 1, time.Since(window)-i*2*time.Hour-time.Minute, ship.Thanos{})
+			blockToImport(t, dir, 1, time.Since(window)-i*2*time.Hour-time.Minute, layout.Thanos{})
 		}
 	}
 	h.cli(0, "bucket", "import", "-t", "a", dir)

@@ -11,7 +11,7 @@ import (
 
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/proto/clusterpb"
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/layout"
 )
 
 func TestNodesCompactEraseAndDeleteBlocks(t *testing.T) {
@@ -39,7 +39,7 @@ func TestNodesCompactEraseAndDeleteBlocks(t *testing.T) {
 		b.cli(0, "tenant", "create", "a")
 		b.cli(0, "settings", "set", "deletion_delay=1m") // imported blocks are merged only after it
 		for i := range time.Duration(3) {
-			blockToImport(t, dir, 2, (30*24+1+i)*time.Hour, ship.Thanos{})
+			blockToImport(t, dir, 2, (30*24+1+i)*time.Hour, layout.Thanos{})
 		}
 		b.cli(1, "bucket", "import", "-t", "a", dir)
 		await(`"6000"`, func() bool { return len(indexes()) == 1 })

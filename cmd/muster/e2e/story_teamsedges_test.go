@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/layout"
 )
 
 func currentSample(name string, pairs ...string) sample {
@@ -181,7 +181,7 @@ func TestTeamsCachedInfoEqualsUncached(t *testing.T) {
 func TestTeamsSplitImportKeepsDeletedSeriesHiddenOrWarns(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := newUndoBed(t, 1)
-		dir := blockToImport(t, t.TempDir(), 1, 721*time.Hour, ship.Thanos{})
+		dir := blockToImport(t, t.TempDir(), 1, 721*time.Hour, layout.Thanos{})
 		b.cli(0, "tenant", "create", "b")
 		b.cli(0, "series", "delete", "-t", "a", "old")
 		b.cli(0, "settings", "set", "split_tenant_label=team")
@@ -196,7 +196,7 @@ func TestTeamsSplitImportFollowsTheExternalTenantLabel(t *testing.T) {
 		b := newUndoBed(t, 1)
 		b.cli(0, "tenant", "create", "b")
 		b.cli(0, "settings", "set", "split_tenant_label=tenant_id")
-		dir := blockToImport(t, t.TempDir(), 1, 721*time.Hour, ship.Thanos{Labels: map[string]string{"tenant_id": "b"}})
+		dir := blockToImport(t, t.TempDir(), 1, 721*time.Hour, layout.Thanos{Labels: map[string]string{"tenant_id": "b"}})
 		require.Contains(t, b.bring("--split", dir), "into tenant b")
 	})
 }

@@ -19,6 +19,8 @@ import (
 	"github.com/muster-metrics/muster/ship/compaction"
 	"github.com/muster-metrics/muster/ship/copies"
 	"github.com/muster-metrics/muster/ship/holdings"
+	"github.com/muster-metrics/muster/ship/layout"
+	"github.com/muster-metrics/muster/ship/listing"
 	"github.com/muster-metrics/muster/ship/peers"
 	"github.com/muster-metrics/muster/ship/recheck"
 )
@@ -32,10 +34,10 @@ type Bucket struct {
 	copies   *copies.Copies
 
 	// newUploads builds these components.
-	uploads   *ship.Uploads
+	uploads   *layout.Uploads
 	members   *peers.Members // connects the Shipper to the other members' shippers
 	Shipper   *ship.Shipper
-	inventory *ship.Inventory
+	inventory *listing.Inventory
 	Catalogue *catalogue.Cache
 
 	// newBucketReads builds these components.
@@ -83,14 +85,14 @@ func (n *Node) newUploads() error {
 		return nil
 	}
 	b.members = &peers.Members{}
-	b.uploads = &ship.Uploads{
+	b.uploads = &layout.Uploads{
 		Bucket:   b.objects,
 		Store:    hex.EncodeToString(n.DataDir.StoreID[:]),
 		Cluster:  func() string { return n.Cluster.State().Cluster().GetId() },
 		Instance: func() int64 { return b.claim.Instance() },
 	}
 	b.Shipper = n.newShipper(b)
-	b.inventory = &ship.Inventory{Bucket: b.objects, Uploads: b.uploads}
+	b.inventory = &listing.Inventory{Bucket: b.objects, Uploads: b.uploads}
 	b.Catalogue = n.newCatalogue(b)
 	b.Catalogue.Open()
 	return nil

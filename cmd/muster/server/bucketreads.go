@@ -13,9 +13,9 @@ import (
 	"github.com/muster-metrics/muster/api/reports"
 	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/proto/clusterpb"
-	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/listing"
 	"github.com/muster-metrics/muster/ship/reader"
 	"github.com/muster-metrics/muster/ship/recheck"
 	"github.com/muster-metrics/muster/ship/stall"
@@ -94,7 +94,7 @@ func (n *Node) newRechecks(b *Bucket) *recheck.Checker {
 	return recheck.New(recheck.Config{
 		// No query waits for this reader, and it keeps no files between two calls.
 		Verify:      n.newBlockReader(b.objects.Unmonitored(), nil).Verify,
-		CheckBucket: func(ctx context.Context) error { return ship.CheckReads(ctx, b.objects) },
+		CheckBucket: func(ctx context.Context) error { return listing.CheckReads(ctx, b.objects) },
 		Catalogue:   b.Catalogue.Latest,
 		Timing:      n.cfg.Timing,
 		Log:         n.component("ship"),

@@ -5,9 +5,10 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/server/doubledseries"
 	"github.com/muster-metrics/muster/cmd/muster/server/evictmoved"
 	"github.com/muster-metrics/muster/cmd/muster/server/tenantdata"
-	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/cleaner"
 	"github.com/muster-metrics/muster/ship/compaction"
+	"github.com/muster-metrics/muster/ship/layout"
+	"github.com/muster-metrics/muster/ship/listing"
 	"github.com/muster-metrics/muster/tsdb/memory"
 )
 
@@ -68,14 +69,14 @@ func (n *Node) newBucketControllers(b *Bucket, purge cleaner.Config) {
 	purge.Claim = b.claim
 	purge.AllClusters = n.cfg.StoreGateway.AllClusters
 	purge.Reports = b.members.Reports
-	purge.Marker = &ship.Purger{
+	purge.Marker = &listing.Purger{
 		Bucket:    b.objects,
 		Uploads:   b.uploads,
 		Inventory: b.inventory,
 		Now:       n.now,
 	}
 	purge.ScratchDir = n.rewriteDir()
-	purge.Limits = ship.RewriteLimits{SpareBytes: n.TSDB.Space().SpareForRewrite, Reclaimer: n.TSDB.Space(), HeapBytes: memory.BucketRewrite.Of(n.cfg.MemoryBudget)}
+	purge.Limits = layout.RewriteLimits{SpareBytes: n.TSDB.Space().SpareForRewrite, Reclaimer: n.TSDB.Space(), HeapBytes: memory.BucketRewrite.Of(n.cfg.MemoryBudget)}
 	b.compaction = n.newCompaction(b, purge.ScratchDir, purge.Limits)
 	purge.MayDelete = b.compaction.MayDelete
 	n.Cleaner = cleaner.New(purge)
@@ -96,7 +97,7 @@ func (n *Node) newBucketControllers(b *Bucket, purge cleaner.Config) {
 
 func (n *Node) rewriteDir() string { return n.DataDir.Join("compaction") }
 
-func (n *Node) newCompaction(b *Bucket, dir string, limits ship.RewriteLimits) *compaction.Worker {
+func (n *Node) newCompaction(b *Bucket, dir string, limits layout.RewriteLimits) *compaction.Worker {
 	return compaction.New(compaction.Config{
 		Node:          n.cfg.Name,
 		Store:         b.uploads.Store,

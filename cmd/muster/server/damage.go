@@ -8,7 +8,7 @@ import (
 	"github.com/muster-metrics/muster/api/reports"
 	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/proto/clusterpb"
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -33,8 +33,8 @@ func (r *localReport) reportDamage(out *clusterpb.Report) {
 }
 
 // blockCheck returns the function that verifies a block before it is uploaded.
-func blockCheck(db *tsdb.DB) func(context.Context, ship.Source, ulid.ULID) error {
-	return func(ctx context.Context, s ship.Source, id ulid.ULID) error {
+func blockCheck(db *tsdb.DB) func(context.Context, layout.Source, ulid.ULID) error {
+	return func(ctx context.Context, s layout.Source, id ulid.ULID) error {
 		return db.CheckBlock(ctx, tsdb.Key{Tenant: s.Tenant, Incarnation: s.Incarnation}, id)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/claim"
 	"github.com/muster-metrics/muster/ship/copies"
+	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/tsdb/durable"
 	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
@@ -37,7 +38,7 @@ func (n *Node) shippedRanges() copies.Ranges {
 
 // shippedTenants returns the tenants whose blocks this node should upload. It returns nil after
 // startup until a leader has confirmed which tenants still exist.
-func (n *Node) shippedTenants() []ship.Source {
+func (n *Node) shippedTenants() []layout.Source {
 	if !n.StateConfirmed.Load() {
 		return nil
 	}
@@ -45,7 +46,7 @@ func (n *Node) shippedTenants() []ship.Source {
 }
 
 // confirmUpload checks with the leader that a tenant's blocks may be uploaded.
-func (n *Node) confirmUpload(ctx context.Context, s ship.Source) error {
+func (n *Node) confirmUpload(ctx context.Context, s layout.Source) error {
 	if err := n.Bucket.claim.Check(ctx, claim.Upload); err != nil {
 		return err
 	}

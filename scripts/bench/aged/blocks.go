@@ -16,7 +16,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
@@ -65,15 +65,15 @@ func (d Dataset) WriteMuster(ctx context.Context, dir, tenant string) error {
 }
 
 func finishUploaded(b blockdir.Block, tenant string) error {
-	thanos := ship.Thanos{Labels: map[string]string{"tenant_id": tenant, "receive_replica": "old"}, Source: "receive"}
+	thanos := layout.Thanos{Labels: map[string]string{"tenant_id": tenant, "receive_replica": "old"}, Source: "receive"}
 	for _, name := range []string{blockdir.ChunksName + "/000001", blockdir.IndexName} {
 		info, err := os.Stat(filepath.Join(b.Dir, name))
 		if err != nil {
 			return err
 		}
-		thanos.Files = append(thanos.Files, ship.File{RelPath: name, SizeBytes: info.Size()})
+		thanos.Files = append(thanos.Files, layout.File{RelPath: name, SizeBytes: info.Size()})
 	}
-	return writeMeta(b.Dir, ship.Meta{BlockMeta: b.BlockMeta, Thanos: thanos})
+	return writeMeta(b.Dir, layout.Meta{BlockMeta: b.BlockMeta, Thanos: thanos})
 }
 
 func finishArchived(b blockdir.Block) error {

@@ -18,7 +18,7 @@ import (
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
@@ -75,8 +75,8 @@ func (m *MinIO) configAt(address string) string {
 }
 
 // Upload adds a block to the bucket, and returns its meta.json.
-func (m *MinIO) Upload(ctx context.Context, b blockdir.Block) (ship.Meta, error) {
-	meta := ship.Meta{BlockMeta: b.BlockMeta, Thanos: ship.Thanos{Labels: map[string]string{TenantLabel: Tenant}, Source: "receive"}}
+func (m *MinIO) Upload(ctx context.Context, b blockdir.Block) (layout.Meta, error) {
+	meta := layout.Meta{BlockMeta: b.BlockMeta, Thanos: layout.Thanos{Labels: map[string]string{TenantLabel: Tenant}, Source: "receive"}}
 	segments, err := os.ReadDir(filepath.Join(b.Dir, blockdir.ChunksName))
 	if err != nil {
 		return meta, err
@@ -91,12 +91,12 @@ func (m *MinIO) Upload(ctx context.Context, b blockdir.Block) (ship.Meta, error)
 		if err != nil {
 			return meta, err
 		}
-		meta.Thanos.Files = append(meta.Thanos.Files, ship.File{RelPath: name, SizeBytes: info.Size})
+		meta.Thanos.Files = append(meta.Thanos.Files, layout.File{RelPath: name, SizeBytes: info.Size})
 	}
 	return meta, m.uploadMeta(ctx, meta)
 }
 
-func (m *MinIO) uploadMeta(ctx context.Context, meta ship.Meta) error {
+func (m *MinIO) uploadMeta(ctx context.Context, meta layout.Meta) error {
 	meta.Compaction = promtsdb.BlockMetaCompaction{Level: 1, Sources: []ulid.ULID{meta.ULID}}
 	meta.Thanos.UploadTime = time.UnixMilli(meta.MaxTime).UTC()
 	text, err := json.Marshal(meta)

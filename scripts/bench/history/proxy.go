@@ -16,7 +16,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/signer"
 	"github.com/oklog/ulid/v2"
 
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/layout"
 )
 
 // Latency is added to each request.
@@ -26,7 +26,7 @@ const Latency = 20 * time.Millisecond
 // Requests for its other files go to the original, and the proxy shifts the times in the response.
 type Proxy struct {
 	// Original describes the newest block.
-	Original ship.Meta
+	Original layout.Meta
 	// Requests and Bytes count the requests for the files of blocks, and the bodies of their responses.
 	Requests, Bytes atomic.Int64
 

@@ -20,9 +20,11 @@ import (
 	"github.com/thanos-io/objstore/providers/filesystem"
 
 	"github.com/muster-metrics/muster/scripts/testkit"
-	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/compaction"
+	"github.com/muster-metrics/muster/ship/layout"
+	"github.com/muster-metrics/muster/ship/listing"
+	"github.com/muster-metrics/muster/ship/rewrite"
 )
 
 // A race is a tenant with five blocks of two hours, and the compactions that start from the same listing. All
@@ -55,7 +57,7 @@ func allRaces() (all []race) {
 
 type raceBed struct {
 	*bed
-	inventory *ship.Inventory
+	inventory *listing.Inventory
 }
 
 func newRaceBed(t *testing.T) raceBed {
@@ -63,8 +65,8 @@ func newRaceBed(t *testing.T) raceBed {
 	objects, err := filesystem.NewBucket(b.bucket)
 	require.NoError(t, err)
 	require.NoError(t, objects.Upload(t.Context(), "muster/identity/b.txt", strings.NewReader("")))
-	uploads := &ship.Uploads{Bucket: objects, Store: "s", Cluster: func() string { return "r" }}
-	return raceBed{b, &ship.Inventory{Bucket: objects, Uploads: uploads, Header: catalogue.Header{Labels: catalogue.Labels{Tenant: "tenant", Replica: "replica"}}}}
+	uploads := &layout.Uploads{Bucket: objects, Store: "s", Cluster: func() string { return "r" }}
+	return raceBed{b, &listing.Inventory{Bucket: objects, Uploads: uploads, Header: catalogue.Header{Labels: catalogue.Labels{Tenant: "tenant", Replica: "replica"}}}}
 }
 
 // upload writes and records the blocks of a tenant. Their time ranges are wider than their samples.
@@ -73,7 +75,7 @@ func (b raceBed) upload(tenant string, firstID int) {
 		one := block(firstID+int(i), tenant, 2*i+1)
 		one.MinTime, one.MaxTime = 2*i*hour, 2*(i+1)*hour
 		b.write(one)
-		require.NoError(b, b.inventory.Uploads.Note(b.Context(), ship.Source{Tenant: tenant, Incarnation: 1}, []ulid.ULID{one.ID}, nil))
+		require.NoError(b, b.inventory.Uploads.Note(b.Context(), layout.Source{Tenant: tenant, Incarnation: 1}, []ulid.ULID{one.ID}, nil))
 	}
 }
 
@@ -91,11 +93,11 @@ func (b raceBed) unmark(blocks []catalogue.Block) {
 }
 
 func (b raceBed) runMuster(r race, job compaction.Job) {
-	c := ship.Compactor{Rewriter: ship.Rewriter{
+	c := rewrite.Compactor{Rewriter: rewrite.Rewriter{
 		Bucket: b.inventory.Bucket, Dir: b.TempDir(), Notef: func(string, ...any) {},
-		Now: func() time.Time { return time.Now().Add(r.skew) }, Confirm: func(context.Context, ship.Erasure) error { return nil },
+		Now: func() time.Time { return time.Now().Add(r.skew) }, Confirm: func(context.Context, rewrite.Erasure) error { return nil },
 	}}
-	of := ship.Erasure{Bucket: "b", Target: ship.ImportTarget{Cluster: "r", Tenant: r.tenant, Incarnation: 1, Labels: b.inventory.Header.Labels}}
+	of := rewrite.Erasure{Bucket: "b", Target: layout.ImportTarget{Cluster: "r", Tenant: r.tenant, Incarnation: 1, Labels: b.inventory.Header.Labels}}
 	if job.Replacement == nil {
 		require.NoError(b, c.Compact(b.Context(), of, job.Inputs), r.tenant)
 	} else {
@@ -182,8 +184,8 @@ func TestThanosCompactorBesideMustersLosesNothing(t *testing.T) {
 		})
 	}
 	b.list()
-	purger := &ship.Purger{Bucket: b.inventory.Bucket, Uploads: b.inventory.Uploads, Inventory: b.inventory}
-	sweeper := ship.Sweeper{Purger: purger, Now: later, IsWanted: func(*catalogue.Block) bool { return true }}
+	purger := &listing.Purger{Bucket: b.inventory.Bucket, Uploads: b.inventory.Uploads, Inventory: b.inventory}
+	sweeper := listing.Sweeper{Purger: purger, Now: later, IsWanted: func(*catalogue.Block) bool { return true }}
 	assert.Empty(t, sweeper.Sweep(t.Context()).Failures)
 	b.runThanos(b.bucket, "0s")
 

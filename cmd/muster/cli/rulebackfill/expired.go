@@ -13,7 +13,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/ruler"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cmd/muster/cli/remote"
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/tsdb/deleted"
 )
 
@@ -29,7 +29,7 @@ type Expired deleted.Set
 
 // ExpiredOf joins the tenant's retention, its series_retention and the steps of its former lists. expiredMs is 0 for an
 // unlimited retention.
-func ExpiredOf(expiredMs int64, expiring, deletions ship.Deletions, marginMs int64) (Expired, error) {
+func ExpiredOf(expiredMs int64, expiring, deletions layout.Deletions, marginMs int64) (Expired, error) {
 	all, err := expiring.Compile()
 	if err != nil {
 		return nil, err
@@ -40,7 +40,7 @@ func ExpiredOf(expiredMs int64, expiring, deletions ship.Deletions, marginMs int
 	for i := range all {
 		all[i].MaxTime += marginMs
 	}
-	steps, err := slices.DeleteFunc(slices.Clone(deletions), func(d ship.Deletion) bool { return !d.IsExpiry() }).Compile()
+	steps, err := slices.DeleteFunc(slices.Clone(deletions), func(d layout.Deletion) bool { return !d.IsExpiry() }).Compile()
 	return Expired(append(all, steps...)), err
 }
 

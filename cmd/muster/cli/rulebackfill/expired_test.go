@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/api/admin"
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/importer"
 )
 
 // expiring returns a tenant whose retention ends at a time.
@@ -78,23 +78,23 @@ func TestTheAlternativesToAnExpiredTimeWork(t *testing.T) {
 func TestTheOldestPossibleSample(t *testing.T) {
 	at := func(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }
 	young := fmt.Sprintf(`{"created": %q, "changed": %q}`, at(t0), at(t0+hour))
-	imported := func(state ship.ImportState, startedMs int64) ship.Import {
-		return ship.Import{State: state, StartedMs: startedMs, Blocks: 1}
+	imported := func(state importer.ImportState, startedMs int64) importer.Import {
+		return importer.Import{State: state, StartedMs: startedMs, Blocks: 1}
 	}
 	for name, c := range map[string]struct {
 		tenant   string
-		imported ship.Import
+		imported importer.Import
 		keys     map[string]uint64
 		want     int64
 	}{
-		"a backlog":                    {tenant: young, imported: ship.Import{State: ship.ImportUndone}, want: t0 - day},
+		"a backlog":                    {tenant: young, imported: importer.Import{State: importer.ImportUndone}, want: t0 - day},
 		"a long window":                {tenant: `{"out_of_order_window": "5d", ` + young[1:], want: t0 - 5*day},
 		"an unknown creation":          {tenant: `{}`},
-		"a whole import":               {young, imported(ship.ImportUndoable, t0), map[string]uint64{"kept": 1}, t0 - 9*day},
-		"an import that lost a block":  {young, imported(ship.ImportUndoable, t0), map[string]uint64{"kept": 1, "lost": 1}, 0},
-		"an import that lost all":      {tenant: young, imported: ship.Import{State: ship.ImportEmpty}},
-		"a merged import":              {young, imported(ship.ImportMerged, t0+2*hour), nil, t0 - 9*day},
-		"a change after such a merger": {young, imported(ship.ImportMerged, t0), nil, 0},
+		"a whole import":               {young, imported(importer.ImportUndoable, t0), map[string]uint64{"kept": 1}, t0 - 9*day},
+		"an import that lost a block":  {young, imported(importer.ImportUndoable, t0), map[string]uint64{"kept": 1, "lost": 1}, 0},
+		"an import that lost all":      {tenant: young, imported: importer.Import{State: importer.ImportEmpty}},
+		"a merged import":              {young, imported(importer.ImportMerged, t0+2*hour), nil, t0 - 9*day},
+		"a change after such a merger": {young, imported(importer.ImportMerged, t0), nil, 0},
 	} {
 		var tenant admin.Tenant
 		require.NoError(t, json.Unmarshal([]byte(c.tenant), &tenant))

@@ -7,7 +7,7 @@ import (
 
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/cluster/state"
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/importer"
 )
 
 // OldestPossible returns the earliest timestamp that a tenant's writes and imports can have had, or 0 if that is unknown. No
@@ -36,8 +36,8 @@ func OldestPossible(tenant admin.Tenant, imports []admin.Import, listing admin.I
 	}
 	for _, one := range imports {
 		// The listing does not show whether a merged import has lost blocks, as after a change of the retention.
-		mayHaveLost := one.State == ship.ImportMerged && changed.UnixMilli() > one.StartedMs
-		if one.State == ship.ImportEmpty || mayHaveLost {
+		mayHaveLost := one.State == importer.ImportMerged && changed.UnixMilli() > one.StartedMs
+		if one.State == importer.ImportEmpty || mayHaveLost {
 			return 0
 		}
 	}

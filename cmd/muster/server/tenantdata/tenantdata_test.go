@@ -13,7 +13,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/state/statetest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/adopted"
 )
@@ -117,7 +117,7 @@ func TestATenantThatARecoveryLostKeepsItsData(t *testing.T) {
 
 func TestAnUploadNeedsACurrentControlState(t *testing.T) {
 	c := newCluster(t)
-	source := ship.Source{Tenant: "a", Incarnation: c.PutTenant("a")}
+	source := layout.Source{Tenant: "a", Incarnation: c.PutTenant("a")}
 	require.NoError(t, ConfirmUpload(t.Context(), c, source))
 	c.leader = ""
 	require.ErrorIs(t, ConfirmUpload(t.Context(), c, source), consensus.ErrNoLeader)
@@ -131,7 +131,7 @@ func TestARecreatedTenantUploadsAfterThePurge(t *testing.T) {
 	c := newCluster(t)
 	old := c.PutTenant("a")
 	c.deleteNow("a")
-	source := ship.Source{Tenant: "a", Incarnation: c.PutTenant("a")}
+	source := layout.Source{Tenant: "a", Incarnation: c.PutTenant("a")}
 	require.ErrorContains(t, ConfirmUpload(t.Context(), c, source), "must be marked")
 	c.Apply(&clusterpb.ReportPurge{Tenant: "a", Through: old, Done: true})
 	require.NoError(t, ConfirmUpload(t.Context(), c, source))
@@ -157,7 +157,7 @@ func TestSourcesAreTheTenantsWithData(t *testing.T) {
 
 func TestUploadsFollowTheIncarnation(t *testing.T) {
 	c := newCluster(t)
-	source := ship.Source{Tenant: "a", Incarnation: c.PutTenant("a")}
+	source := layout.Source{Tenant: "a", Incarnation: c.PutTenant("a")}
 	c.Apply(&clusterpb.DeleteTenant{Id: "a"})
 	require.NoError(t, ConfirmUpload(t.Context(), c, source), "the tenant can still be restored")
 	c.create("a")

@@ -10,7 +10,7 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/consensus"
 	"github.com/muster-metrics/muster/cluster/state"
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/adopted"
 )
@@ -25,7 +25,7 @@ type Cluster interface {
 
 // ConfirmUpload checks with the leader that a tenant still exists and that its blocks may be
 // uploaded, because this node may have missed a deletion.
-func ConfirmUpload(ctx context.Context, c Cluster, s ship.Source) error {
+func ConfirmUpload(ctx context.Context, c Cluster, s layout.Source) error {
 	if _, led := c.Leader(); !led {
 		return fmt.Errorf("check whether the tenant was deleted: %w", consensus.ErrNoLeader)
 	}
@@ -59,21 +59,21 @@ type AdoptedStores interface {
 // Sources returns the tenants whose blocks this node ships, with their external labels. Deleted tenants
 // that can still be restored are included. The replica label holds the cluster's ID, so that Thanos
 // treats each tenant as one Prometheus server, and keeps clusters that share a bucket apart.
-func Sources(st *state.State, db OpenTenants, stores AdoptedStores) []ship.Source {
+func Sources(st *state.State, db OpenTenants, stores AdoptedStores) []layout.Source {
 	settings := st.Settings()
-	adoptedDirs := map[tsdb.Key][]ship.AdoptedDir{}
+	adoptedDirs := map[tsdb.Key][]layout.AdoptedDir{}
 	for _, f := range stores.FoldersToShip() {
-		adoptedDirs[f.Key] = append(adoptedDirs[f.Key], ship.AdoptedDir{
+		adoptedDirs[f.Key] = append(adoptedDirs[f.Key], layout.AdoptedDir{
 			Dir:   f.Dir,
 			Check: func(ctx context.Context, id ulid.ULID) error { return stores.CheckBlock(ctx, f, id) },
 		})
 	}
-	var out []ship.Source
+	var out []layout.Source
 	for _, key := range db.Keys() {
 		if t := st.TenantWithData(key.Tenant); t == nil || t.GetIncarnation() != key.Incarnation {
 			continue
 		}
-		out = append(out, ship.Source{
+		out = append(out, layout.Source{
 			Tenant: key.Tenant, Incarnation: key.Incarnation, Dir: db.Path(key),
 			Labels:  labels.FromStrings(settings.GetTenantLabel(), key.Tenant, settings.GetReplicaLabel(), st.Cluster().GetId()),
 			Adopted: adoptedDirs[key], ReplicaLabel: settings.GetReplicaLabel(),

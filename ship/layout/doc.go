@@ -1,0 +1,16 @@
+// Package layout reads and writes muster's objects in the bucket, and filters deleted series out of blocks. It does
+// not decide when that happens: its callers are the packages ship, listing, importer and rewrite.
+//
+// # Files
+//
+//   - a tenant, and its time ranges: source.go, window.go
+//   - a block's meta.json: meta.go, read.go; the hashes of its samples: content.go
+//   - uploading and verifying a block: upload.go; downloading it: download.go; listing its files: directories.go
+//   - deletion marks and no-compact marks: marker.go
+//   - the records of the blocks that this cluster has uploaded: uploads.go; of imports: importrecords.go
+//   - the objects that identify a bucket: identity.go
+//   - deletions of series: deletions.go, deletionhash.go; finding their series in a block: remains.go
+//   - copying a block without deleted series: copyblock.go
+//   - the disk space and memory of a rewrite: rewritelimits.go
+//   - concurrency and shared errors: each.go, semaphore.go, errors.go
+package layout

@@ -1,0 +1,107 @@
+package layout
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
+	"github.com/muster-metrics/muster/tsdb/exported"
+)
+
+// ImportTarget is the tenant for which a client rewrites blocks.
+type ImportTarget struct {
+	Cluster     string           `json:"cluster"`
+	Tenant      string           `json:"tenant"`
+	Incarnation uint64           `json:"incarnation"`
+	Labels      catalogue.Labels `json:"labels"`
+	// ExactNames is true if all members read blocks that record written label names.
+	ExactNames bool `json:"exact_names"`
+	// LastFinal is Deletions.LastFinal, so that a node refuses a block to which a deletion was not applied.
+	LastFinal uint64 `json:"last_final,omitzero"`
+	// BlockForms is true if all members read the form of a block's series from its ID.
+	BlockForms bool `json:"block_forms,omitzero"`
+}
+
+// ImportTargetOf returns a tenant's ImportTarget.
+func ImportTargetOf(st *state.State, t *clusterpb.Tenant) ImportTarget {
+	return ImportTarget{
+		Cluster: st.Cluster().GetId(), Tenant: t.GetId(), Incarnation: t.GetIncarnation(), ExactNames: st.Supports(state.ExactNames),
+		Labels:    catalogue.Labels{Tenant: st.Settings().GetTenantLabel(), Replica: st.Settings().GetReplicaLabel()},
+		LastFinal: DeletionsOf(t).LastFinal(), BlockForms: st.Supports(state.BlockForms),
+	}
+}
+
+// Source returns the tenant with its external labels.
+func (t ImportTarget) Source() Source {
+	return Source{Tenant: t.Tenant, Incarnation: t.Incarnation, Labels: labels.FromStrings(t.Labels.Tenant, t.Tenant, t.Labels.Replica, t.Cluster), ReplicaLabel: t.Labels.Replica}
+}
+
+// BlocksIn returns the readable blocks that overlap a window.
+func (s Source) BlocksIn(w Window) (blocks []blockdir.Block) {
+	for _, dir := range s.Dirs() {
+		more, _ := tsdb.BlocksWithin(dir, w.MinTime, w.MaxTime-1)
+		blocks = append(blocks, more...)
+	}
+	return blocks
+}
+
+// LabelsFor returns the external labels of the tenant's blocks of a form.
+func (s Source) LabelsFor(f exported.Form) labels.Labels {
+	replica := catalogue.ReplicaFor(s.Labels.Get(s.ReplicaLabel), f)
+	return labels.NewBuilder(s.Labels).Set(s.ReplicaLabel, replica).Labels()
+}
+
+// Source describes the local directories from which one tenant's blocks are uploaded.
+type Source struct {
+	Tenant      string
+	Incarnation uint64
+	// Dir contains the tenant's blocks; see tsdb.BlocksIn.
+	Dir string
+	// Labels are the external labels with which the tenant's blocks are uploaded. They must not be
+	// empty.
+	Labels labels.Labels
+	// ReplicaLabel is the name of the label whose value is the cluster's ID.
+	ReplicaLabel string
+	// Adopted lists additional directories with blocks of this tenant that were taken over from
+	// nodes that have left the cluster. These blocks are uploaded too.
+	Adopted []AdoptedDir
+}
+
+// AdoptedDir is a directory of blocks that this node took over from a node that has left the
+// cluster.
+type AdoptedDir struct {
+	Dir string
+	// Check verifies the integrity of a block in this directory, instead of Config.Check. Required.
+	Check func(context.Context, ulid.ULID) error
+}
+
+// AdoptedDir returns the directory that contains a block taken over from a former node, or nil if
+// the block is this node's own.
+func (s Source) AdoptedDir(id ulid.ULID) *AdoptedDir {
+	for i, a := range s.Adopted {
+		if _, err := os.Stat(filepath.Join(a.Dir, id.String())); err == nil {
+			return &s.Adopted[i]
+		}
+	}
+	return nil
+}
+
+// Dirs returns all local directories that contain the tenant's blocks.
+func (s Source) Dirs() []string {
+	dirs := []string{s.Dir}
+	for _, a := range s.Adopted {
+		dirs = append(dirs, a.Dir)
+	}
+	return dirs
+}
+
+// Key returns the tenant and its incarnation.
+func (s Source) Key() tsdb.Key { return tsdb.Key{Tenant: s.Tenant, Incarnation: s.Incarnation} }
