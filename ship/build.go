@@ -377,7 +377,7 @@ func (s *Shipper) uploadPart(ctx context.Context, src layout.Source, j job, b me
 	s.m.uploads.WithLabelValues(src.Tenant).Inc()
 	s.m.bytes.Add(float64(n))
 	err = layout.Verify(ctx, s.cfg.Bucket, want)
-	if m := s.monitor(); m != nil && err == nil {
+	if m := s.cfg.Monitor; m != nil && err == nil {
 		err = m.CheckIdentity(ctx) // the bucket may have been unmounted since the test write
 	}
 	if err != nil {

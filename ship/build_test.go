@@ -179,6 +179,7 @@ func TestAMemberWithAnotherBucketIsLeftOut(t *testing.T) {
 	for i, n := range c.Nodes {
 		m := ship.Monitor(folderAt(t, []string{c.Root(), c.Root(), other}[i]), "muster/probe/n")
 		n.Config().Bucket = m
+		n.Config().Monitor = m
 		m.Bind(n.Config().Ledger)
 		require.NoError(t, m.Probe(t.Context()))
 	}

@@ -93,7 +93,7 @@ const maxHeld = 32
 // node has recently failed to build the window. An impaired node offers only the windows that it has begun.
 func (s *Shipper) Offer() Offer {
 	out := Offer{Bucket: s.bucketID(), Progress: s.progress.Load()}
-	if m := s.monitor(); m != nil && !m.reachable() {
+	if m := s.cfg.Monitor; m != nil && !m.reachable() {
 		return out
 	}
 	impaired := s.cfg.isImpaired()
@@ -262,7 +262,7 @@ func (s *Shipper) markPartsShipped(n Notice) error {
 // bucketID returns the ID of this node's bucket, or "" while the bucket is not confirmed to be the
 // one that the ledger refers to.
 func (s *Shipper) bucketID() string {
-	if m := s.monitor(); m != nil {
+	if m := s.cfg.Monitor; m != nil {
 		return m.ID()
 	}
 	if s.cfg.Bucket == nil {

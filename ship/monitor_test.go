@@ -132,6 +132,7 @@ func TestPendingBlocksAreCountedWhileTheBucketHangs(t *testing.T) {
 	hangs := ship.Monitor(&fickle{Bucket: b.Bucket, hang: true}, "muster/probe/n1")
 	hangs.Limit = 20 * time.Millisecond
 	b.Shipper.Config().Bucket = hangs
+	b.Shipper.Config().Monitor = hangs
 	if _, err := b.Shipper.Sync(t.Context()); !errors.Is(err, bucket.ErrTimeout) {
 		t.Fatalf("shipped to a bucket that hangs: %v", err)
 	}
@@ -139,6 +140,7 @@ func TestPendingBlocksAreCountedWhileTheBucketHangs(t *testing.T) {
 		t.Errorf("%d blocks wait, the oldest to %d; want %d and %d", n, oldest, blocks, 2*shiptest.Hour)
 	}
 	b.Shipper.Config().Bucket = b.Bucket
+	b.Shipper.Config().Monitor = nil
 	if _, err := b.Shipper.Sync(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -134,7 +134,7 @@ func TestAnOutageCostsFewLogLinesAndNoConfirmations(t *testing.T) {
 				var log bytes.Buffer
 				var confirmations atomic.Int64
 				s := ship.New(ship.Config{
-					Bucket: bucket, Ledger: b.Ledger, Sources: func() []layout.Source { return b.Sources }, Log: slog.New(slog.NewTextHandler(&log, nil)),
+					Bucket: bucket, Monitor: bucket, Ledger: b.Ledger, Sources: func() []layout.Source { return b.Sources }, Log: slog.New(slog.NewTextHandler(&log, nil)),
 					Confirm: func(context.Context, layout.Source) error { confirmations.Add(1); return nil },
 				})
 				ctx, stop := context.WithTimeout(t.Context(), 10*time.Minute+time.Second)

@@ -95,7 +95,7 @@ func (s *Shipper) skipUpload(src layout.Source, b blockdir.Block) error {
 // shippedBySources reports whether a block was fetched from replicas that had already shipped its
 // samples to this node's bucket. If the node now uses a different bucket, the block must be uploaded.
 func (s *Shipper) shippedBySources(src layout.Source, b blockdir.Block) bool {
-	m := s.monitor()
+	m := s.cfg.Monitor
 	e, _ := s.cfg.Ledger.entry(src.Tenant, src.Incarnation, b.ULID)
 	return m != nil && !e.Lost && b.ShippedTo(m.ID())
 }

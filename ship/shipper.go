@@ -28,10 +28,11 @@ import (
 
 // Config configures a Shipper.
 type Config struct {
-	// Bucket receives the blocks. If it is a MonitoredBucket, its ID is verified and a test write
-	// is made before uploads.
+	// Bucket receives the blocks.
 	Bucket objstore.Bucket
-	Ledger *Ledger
+	// Monitor verifies the ID of the Bucket, and makes a test write before uploads. If it is nil, neither happens.
+	Monitor *MonitoredBucket
+	Ledger  *Ledger
 	// Node is this node's name.
 	Node string
 	// Members reaches the other nodes. If it is nil, this node ships only its own blocks.
@@ -159,7 +160,7 @@ func New(cfg Config) *Shipper {
 	}
 	s := &Shipper{cfg: cfg, log: cfg.Log, scanning: layout.NewSemaphore(), listing: layout.NewSemaphore()}
 	s.m = newMetrics(cfg.Reg, cfg.Ledger, s.pendingBlocks)
-	if m := s.monitor(); m != nil {
+	if m := s.cfg.Monitor; m != nil {
 		m.bind(cfg.Ledger)
 		cfg.Ledger.held.Store(cfg.Catalogue != nil)
 	}
@@ -168,12 +169,6 @@ func New(cfg Config) *Shipper {
 
 // Config returns the Shipper's configuration, with its defaults. Only tests change it, and only between scans.
 func (s *Shipper) Config() *Config { return &s.cfg }
-
-// monitor returns the bucket if it is monitored, or nil.
-func (s *Shipper) monitor() *MonitoredBucket {
-	m, _ := s.cfg.Bucket.(*MonitoredBucket)
-	return m
-}
 
 // Run scans for new blocks and builds this node's due windows until ctx is canceled. Running builds
 // may then continue for the Config.Drain period.
@@ -235,7 +230,7 @@ type round struct {
 
 func (s *Shipper) newRound(ctx context.Context, forced bool) *round {
 	probe := once(func() error {
-		if m := s.monitor(); m != nil {
+		if m := s.cfg.Monitor; m != nil {
 			return m.Probe(ctx)
 		}
 		return nil
@@ -341,7 +336,7 @@ func (s *Shipper) scanAll(ctx context.Context, forced bool) (int, error) {
 		errs.add(fmt.Errorf("%d tenants have blocks that cannot be uploaded yet: %w", waiting, held))
 	}
 	errs.add(ctx.Err())
-	if m := s.monitor(); m != nil && ctx.Err() == nil {
+	if m := s.cfg.Monitor; m != nil && ctx.Err() == nil {
 		var failed layout.BucketError
 		errors.As(errs, &failed)
 		m.note(&m.blockErr, m.Explain(failed.Err))

@@ -58,7 +58,7 @@ func (s *Shipper) checkVoters(ctx context.Context, dir string, j job, inputs []i
 // or when the node got its bucket, because the other members then restart too.
 func (s *Shipper) mayWait(j job) bool {
 	waited := s.cfg.Now().Sub(time.UnixMilli(j.MaxTime))
-	if m := s.monitor(); m != nil {
+	if m := s.cfg.Monitor; m != nil {
 		waited = min(waited, time.Since(m.usedSince()).Abs())
 	}
 	return !j.forced && waited < maxTieWindows*s.cfg.BlockDuration

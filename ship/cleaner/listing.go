@@ -10,7 +10,6 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
-	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/claim"
@@ -33,11 +32,11 @@ func (p *Cleaner) Lists() bool {
 }
 
 func (p *Cleaner) isBucketFull() bool {
-	monitored, ok := p.cfg.Marker.Bucket.(*ship.MonitoredBucket)
-	if !ok {
+	monitor := p.cfg.Marker.Inventory.Monitor
+	if monitor == nil {
 		return false
 	}
-	_, err := monitored.Failing()
+	_, err := monitor.Failing()
 	return bucket.IsFull(err)
 }
 
@@ -87,8 +86,8 @@ func (p *Cleaner) list(ctx context.Context, now time.Time, imported string) erro
 	if err := inventory.List(ctx); err != nil {
 		return err
 	}
-	if monitored, ok := inventory.Bucket.(*ship.MonitoredBucket); ok && audit != nil {
-		audit.BucketID = monitored.ID() // the listing has confirmed it
+	if inventory.Monitor != nil && audit != nil {
+		audit.BucketID = inventory.Monitor.ID() // the listing has confirmed it
 	}
 	inventory.Audit = audit
 	p.causes = causes

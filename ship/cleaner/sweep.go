@@ -31,7 +31,7 @@ func (s *sweep) report(ctx context.Context, failures []error) {
 	isNew := func(err error) bool {
 		return !slices.ContainsFunc(known, func(other error) bool { return other.Error() == err.Error() })
 	}
-	if slices.ContainsFunc(failures, isNew) && (s.repeatAt.IsZero() || listing.CheckReads(ctx, s.sweeper.Purger.Bucket) != nil) {
+	if slices.ContainsFunc(failures, isNew) && (s.repeatAt.IsZero() || listing.CheckReads(ctx, s.sweeper.Purger.Inventory.Monitor) != nil) {
 		s.repeatAt = time.Now().Add(recheck.Delay)
 		return
 	}

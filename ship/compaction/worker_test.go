@@ -72,7 +72,7 @@ func workerBedWith(t *testing.T, blocks []catalogue.Block) *workerBed {
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, ledger.Close()) })
 	bucket, log := ship.Monitor(b, "muster/probe/n1"), slog.New(slog.DiscardHandler)
-	ship.New(ship.Config{Bucket: bucket, Ledger: ledger}) // lets the bucket identify itself
+	ship.New(ship.Config{Bucket: bucket, Monitor: bucket, Ledger: ledger}) // lets the bucket identify itself
 	require.NoError(t, bucket.Probe(t.Context()))
 	cache := &catalogue.Cache{Bucket: bucket, Path: filepath.Join(t.TempDir(), "catalogue"), Cluster: b.State().Cluster().GetId, Now: time.Now, Log: log}
 	header := catalogue.Header{Cluster: cache.Cluster(), ListedMs: time.Now().UnixMilli()}

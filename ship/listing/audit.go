@@ -193,7 +193,7 @@ func (a *tenantAudit) damageOf(ctx context.Context, b *catalogue.Block) (string,
 	if err := layout.VerifyFiles(ctx, a.inventory.Bucket, m); !errors.Is(err, layout.ErrIncomplete) {
 		return "", err
 	}
-	if err := CheckReads(ctx, a.inventory.Bucket); err != nil {
+	if err := CheckReads(ctx, a.inventory.Monitor); err != nil {
 		return "", err
 	}
 	err = layout.VerifyFiles(ctx, a.inventory.Bucket, m)

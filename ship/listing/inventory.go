@@ -27,6 +27,9 @@ import (
 // have changed. Only Catalogue, Bytes and EndingBy are safe for concurrent use.
 type Inventory struct {
 	Bucket objstore.Bucket
+	// Monitor verifies the identity of the Bucket after each listing, and its reads before a fault counts. If it is nil,
+	// neither is verified.
+	Monitor *ship.MonitoredBucket
 	// Uploads attributes blocks to their owners. It may be nil.
 	Uploads *layout.Uploads
 	// Marker marks the new blocks that have only samples of undone imports. It may be nil.
@@ -115,8 +118,8 @@ func (n *Inventory) List(ctx context.Context) error {
 	if errors.Is(err, fs.ErrNotExist) { // a file was renamed or deleted while its directory was listed
 		err = layout.ErrRelist
 	}
-	if m, ok := n.Bucket.(*ship.MonitoredBucket); ok && err == nil {
-		err = m.CheckIdentity(ctx) // a missing or unmounted directory lists as empty
+	if n.Monitor != nil && err == nil {
+		err = n.Monitor.CheckIdentity(ctx) // a missing or unmounted directory lists as empty
 	}
 	if err != nil {
 		return fmt.Errorf("list the bucket: %w", err)

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/oklog/ulid/v2"
-	"github.com/thanos-io/objstore"
 
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/bucket"
@@ -17,9 +16,9 @@ import (
 
 // CheckReads returns an error unless a monitored bucket returns an object with known content. A proxy may respond to
 // all requests with 404 or with a page, which looks like a missing or damaged block, or like an empty listing.
-func CheckReads(ctx context.Context, b objstore.Bucket) error {
-	m, monitored := b.(*ship.MonitoredBucket)
-	if !monitored {
+// If m is nil, it checks nothing.
+func CheckReads(ctx context.Context, m *ship.MonitoredBucket) error {
+	if m == nil {
 		return nil
 	}
 	text, err := bucket.Read(ctx, m.Unmonitored(), layout.IdentityPrefix+m.ID()+layout.MarkerSuffix)
@@ -44,7 +43,7 @@ func (n *Inventory) confirmFaults(ctx context.Context, c *catalogue.Catalogue) e
 	if !a.HasNewFaults {
 		return nil
 	}
-	err := CheckReads(ctx, n.Bucket)
+	err := CheckReads(ctx, n.Monitor)
 	if err == nil && a.repeated {
 		return nil
 	}

@@ -14,7 +14,6 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/thanos-io/objstore"
 
-	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/layout"
@@ -85,8 +84,8 @@ func (s *Sweeper) Sweep(ctx context.Context) Swept {
 		return v.err == nil || damaged[id] == nil || time.Since(v.at) > verificationLifetime
 	})
 	p := &sweepPass{Sweeper: s, bucket: s.Purger.Bucket, listed: last.catalogue}
-	if monitored, ok := p.bucket.(*ship.MonitoredBucket); ok {
-		p.bucket = monitored.Unmonitored() // a locked object must not delay uploads
+	if m := s.Purger.Inventory.Monitor; m != nil {
+		p.bucket = m.Unmonitored() // a locked object must not delay uploads
 	}
 	byTenant := p.candidates(last.unfinished)
 	p.bucketTime = sync.OnceValues(func() (time.Time, error) { return s.Purger.BucketTime(ctx) })

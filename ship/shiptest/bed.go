@@ -93,7 +93,7 @@ func (b *Bed) Monitor(t *testing.T, bucket objstore.Bucket) *ship.MonitoredBucke
 	t.Helper()
 	b.Restart(t)
 	m := ship.Monitor(bucket, "muster/probe/n1")
-	b.Shipper = ship.New(ship.Config{Bucket: m, Ledger: b.Ledger, Sources: func() []layout.Source { return b.Sources }})
+	b.Shipper = ship.New(ship.Config{Bucket: m, Monitor: m, Ledger: b.Ledger, Sources: func() []layout.Source { return b.Sources }})
 	return m
 }
 

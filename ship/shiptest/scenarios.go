@@ -47,6 +47,7 @@ func (c *Cluster) WithoutBucket(t *testing.T) (addBucket func(i int)) {
 		n, cfg := c.Nodes[i], configs[i]
 		monitored := ship.Monitor(n.Bucket, "muster/probe/"+cfg.Node)
 		cfg.Bucket = monitored
+		cfg.Monitor = monitored
 		n.Shipper = ship.New(cfg)
 		require.NoError(t, monitored.Probe(t.Context()))
 		n.Idle = false

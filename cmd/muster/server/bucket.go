@@ -92,7 +92,7 @@ func (n *Node) newUploads() error {
 		Instance: func() int64 { return b.claim.Instance() },
 	}
 	b.Shipper = n.newShipper(b)
-	b.inventory = &listing.Inventory{Bucket: b.objects, Uploads: b.uploads}
+	b.inventory = &listing.Inventory{Bucket: b.objects, Monitor: b.objects, Uploads: b.uploads}
 	b.Catalogue = n.newCatalogue(b)
 	b.Catalogue.Open()
 	return nil
@@ -122,6 +122,7 @@ func (n *Node) newShipper(b *Bucket) *ship.Shipper {
 		CheckSpace:    n.checkMergeSpace,
 		BlockDuration: n.cfg.BlockDuration,
 		Bucket:        b.objects,
+		Monitor:       b.objects,
 		Ledger:        n.ledger,
 		Uploads:       b.uploads,
 		Sources:       n.shippedTenants,

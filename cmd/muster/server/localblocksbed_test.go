@@ -58,7 +58,7 @@ func newLocalBlock(t *testing.T, entry *ship.Entry, bucket string) *localBlock {
 // connect gives the storage a bucket in the named state.
 func (b *localBlock) connect(cfg *tsdb.Config, ledger *ship.Ledger, bucket string) {
 	objects := ship.Monitor(objstore.NewInMemBucket(), probePrefix+"n1")
-	shipping := ship.Config{Bucket: objects, Ledger: ledger}
+	shipping := ship.Config{Bucket: objects, Monitor: objects, Ledger: ledger}
 	if bucket == "held" { // no catalogue has been checked for losses yet
 		shipping.Catalogue = func() *catalogue.Catalogue { return nil }
 	}

@@ -19,7 +19,7 @@ func TestALeavingNodeDoesNotRelyOnALostBucket(t *testing.T) {
 	defer ledger.Close()
 	objects := objstore.NewInMemBucket()
 	bucket := ship.Monitor(objects, probePrefix+"n1")
-	blocks := copies.New(ledger, bucket, nil, fakeNode{shipper: ship.New(ship.Config{Bucket: bucket, Ledger: ledger})}, fakeNode{})
+	blocks := copies.New(ledger, bucket, nil, fakeNode{shipper: ship.New(ship.Config{Bucket: bucket, Monitor: bucket, Ledger: ledger})}, fakeNode{})
 	require.NoError(t, bucket.Probe(t.Context()))
 	key, id := tsdb.Key{Tenant: "a", Incarnation: 1}, ulid.Make()
 	require.NoError(t, ledger.Record(ship.Entry{Tenant: key.Tenant, Incarnation: key.Incarnation, Block: id, Uploaded: time.Now()}))
