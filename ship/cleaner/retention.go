@@ -91,7 +91,7 @@ func (p *Cleaner) applyRetention(ctx context.Context, now time.Time) {
 }
 
 func (p *Cleaner) expire(ctx context.Context, t *clusterpb.Tenant) error {
-	got, err := p.cfg.Marker.Expire(ctx, listing.Expiry{
+	got, err := p.cfg.Marker.ApplyRetention(ctx, listing.Retention{
 		Tenant: t.GetId(), Incarnation: t.GetIncarnation(),
 		Limit: func(bucketTime time.Time) int64 { return p.limitOf(t, bucketTime) },
 	})
@@ -104,7 +104,7 @@ func (p *Cleaner) expire(ctx context.Context, t *clusterpb.Tenant) error {
 	return err
 }
 
-// limitOf implements listing.Expiry.Limit with the current control state and time.
+// limitOf implements listing.Retention.Limit with the current control state and time.
 func (p *Cleaner) limitOf(t *clusterpb.Tenant, bucketTime time.Time) int64 {
 	now := p.cfg.DeletionTime() // zero unless the state is current, so it is read before the state
 	st := p.cfg.Cluster.State()

@@ -122,7 +122,7 @@ func TestABlockThatIsUploadedAgainForAnotherTenantBelongsToThatTenant(t *testing
 		time.Sleep(time.Minute)
 		l.put(id, "a")
 		p := &listing.Purger{Bucket: l, Uploads: l.inventory.Uploads, Inventory: l.inventory}
-		expired, err := p.Expire(t.Context(), listing.Expiry{Tenant: "trial", Incarnation: 7, Limit: func(time.Time) int64 { return 100 }})
+		expired, err := p.ApplyRetention(t.Context(), listing.Retention{Tenant: "trial", Incarnation: 7, Limit: func(time.Time) int64 { return 100 }})
 		require.NoError(t, err)
 		purged, err := jobtest.RunPurge(p, t, listing.Purge{Tenant: "trial", Through: 7}, nil)
 		require.NoError(t, err)

@@ -32,10 +32,10 @@ type Purger struct {
 	// Now returns the current time. Default time.Now.
 	Now func() time.Time
 
-	clock bucket.TestObject // see bucketTime
+	clock bucket.TestObject // see BucketTime
 
 	mu sync.Mutex // guards checked during concurrent marking
-	// checked holds the blocks that Expire has marked (true) or has left alone (false), and imports
+	// checked holds the blocks that ApplyRetention has marked (true) or has left alone (false), and imports
 	// the blocks that RecordImports has examined. Recheck empties both.
 	checked map[ulid.ULID]bool
 	imports map[ulid.ULID]bool

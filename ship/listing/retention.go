@@ -16,8 +16,8 @@ import (
 	"github.com/muster-metrics/muster/ship/layout"
 )
 
-// Expiry selects the blocks of a tenant that are past its bucket retention.
-type Expiry struct {
+// Retention selects the blocks of a tenant that are past its bucket retention.
+type Retention struct {
 	Tenant      string
 	Incarnation uint64
 	// Limit returns the time at or before which a block must end to be marked, in Unix milliseconds,
@@ -26,8 +26,8 @@ type Expiry struct {
 	Limit func(bucketTime time.Time) int64
 }
 
-// Expired is the result of marking a tenant's expired blocks.
-type Expired struct {
+// RetentionResult is the result of marking a tenant's expired blocks.
+type RetentionResult struct {
 	// New is the number of blocks that this call marked. LeftAlone is the number of expired blocks
 	// that have the tenant's label but may hold data of another cluster.
 	New, LeftAlone int
@@ -36,9 +36,9 @@ type Expired struct {
 // farFuture stands in for the bucket's clock while that is unknown.
 var farFuture = time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// Expire writes deletion marks for a tenant's expired blocks, as of the inventory's last count. It
+// ApplyRetention writes deletion marks for a tenant's expired blocks, as of the inventory's last count. It
 // makes no requests unless a block has expired since the previous call.
-func (p *Purger) Expire(ctx context.Context, of Expiry) (out Expired, err error) {
+func (p *Purger) ApplyRetention(ctx context.Context, of Retention) (out RetentionResult, err error) {
 	limit := of.Limit(farFuture)
 	var due []catalogue.Block
 	var ids []ulid.ULID
@@ -151,7 +151,7 @@ func (p *Purger) RecordImports(ctx context.Context, tenant string, incarnation u
 	if err := own.Note(ctx, layout.Source{Tenant: tenant, Incarnation: incarnation}, sources, nil); err != nil {
 		return err
 	}
-	if len(sources) > 0 { // after a failed attempt, Expire may have taken their compactions for foreign blocks
+	if len(sources) > 0 { // after a failed attempt, ApplyRetention may have taken their compactions for foreign blocks
 		clear(p.checked)
 	}
 	if p.imports == nil {
@@ -163,7 +163,7 @@ func (p *Purger) RecordImports(ctx context.Context, tenant string, incarnation u
 	return nil
 }
 
-// Recheck forgets which blocks Expire and RecordImports have examined. This releases the entries of
+// Recheck forgets which blocks ApplyRetention and RecordImports have examined. This releases the entries of
 // deleted blocks, and finds blocks whose upload was recorded late.
 func (p *Purger) Recheck() {
 	p.checked, p.imports = nil, nil

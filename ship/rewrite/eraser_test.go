@@ -51,7 +51,7 @@ func TestARewrittenBlockKeepsItsPlaceInTheCatalogue(t *testing.T) {
 		var err error
 		switch end {
 		case "retention":
-			_, err = p.Expire(t.Context(), listing.Expiry{Tenant: "a", Incarnation: 1, Limit: func(time.Time) int64 { return 3 * shiptest.Hour }})
+			_, err = p.ApplyRetention(t.Context(), listing.Retention{Tenant: "a", Incarnation: 1, Limit: func(time.Time) int64 { return 3 * shiptest.Hour }})
 		case "purge":
 			_, err = p.Mark(t.Context(), listing.Purge{Tenant: "a", Through: 1}, nil)
 		default:
