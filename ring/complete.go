@@ -33,7 +33,7 @@ type Missing struct {
 	// remaining replicas.
 	Need, Have int
 	Silent     []Store
-	// Span holds the slots' replicas and the stores that receive their samples by backfill.
+	// Span holds the slots' replicas and the stores that receive their samples by copying.
 	Span *Span
 }
 

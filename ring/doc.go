@@ -13,7 +13,7 @@
 //   - An epoch is a period in which a slot's replicas and write quorum do not change.
 //   - A store announces a revision once it has no writes in progress under older revisions.
 //   - The fence is the receiver's check that refuses writes routed by an outdated table.
-//   - A target is a store that backfills a closed epoch.
+//   - A target is a store that copies a closed epoch.
 //
 // # Epochs
 //

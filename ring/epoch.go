@@ -15,7 +15,7 @@ type Epoch struct {
 	// ClosedAt is the time at which the epoch was closed to writes. It is never before the epoch's
 	// end.
 	ClosedAt int64
-	// Targets lists the stores that backfill the epoch's samples after it is closed.
+	// Targets lists the stores that copy the epoch's samples after it is closed.
 	Targets []Target
 	// Others lists the stores, apart from Replicas, that may have been replicas under changes that a
 	// cluster recovery lost. Any Quorum of them and Replicas may have acknowledged a sample.

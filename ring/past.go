@@ -116,7 +116,7 @@ func (t *Table) Close(keys []EpochKey, rev uint64, now int64) *Table {
 	})
 }
 
-// SetTargets returns a table with new lists of the stores that backfill the given closed epochs.
+// SetTargets returns a table with new lists of the stores that copy the given closed epochs.
 // The callback computes each list from the index of the epoch's key and the current list, which it
 // must not modify. Keys that do not match a closed epoch are ignored.
 func (t *Table) SetTargets(keys []EpochKey, targets func(key int, old []Target) []Target) *Table {

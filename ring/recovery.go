@@ -33,7 +33,7 @@ type Correction struct {
 	Quorum int
 	// Until raises the time of the last write, in Unix milliseconds.
 	Until int64
-	// Restart restarts the epochs' backfills even if nothing else changes.
+	// Restart restarts the copying of the epochs even if nothing else changes.
 	Restart bool
 }
 

@@ -21,16 +21,16 @@ type Span struct {
 	Closed uint64
 }
 
-// Target is a store that backfills a closed epoch: it copies all acknowledged samples from the
-// epoch's replicas and from the other stores that have backfilled it.
+// Target is a store that restores a replica of a closed epoch: it copies all acknowledged samples from the
+// epoch's replicas and from the other stores that have copied it.
 type Target struct {
 	Store Store
-	// Revision is the revision at which the backfill was assigned to the store. The store records
-	// its backfill progress under this number.
+	// Revision is the revision at which the epoch was assigned to the store. The store records
+	// its copying progress under this number.
 	Revision uint64
 }
 
-// Assigned returns the revision at which a store was chosen to backfill these epochs, or 0 if it
+// Assigned returns the revision at which a store was chosen to copy these epochs, or 0 if it
 // was not.
 func (s *Span) Assigned(st Store) uint64 {
 	for _, t := range s.Targets {
@@ -47,13 +47,13 @@ func (s *Span) Sources() []Store { return append(s.Replicas.Append(nil), s.Other
 // Need returns the read quorum among the Sources.
 func (s *Span) Need() int { return ReadQuorum(s.Replicas.Len()+len(s.Others), s.Quorum) }
 
-// Holds reports whether a store is a replica of these epochs or receives them by backfill.
+// Holds reports whether a store is a replica of these epochs or receives them by copying.
 func (s *Span) Holds(st Store) bool {
 	return s.Replicas.Has(st) || s.Assigned(st) != 0 || slices.Contains(s.Others, st)
 }
 
 // Holders returns the replicas of these epochs, followed by the other stores that receive them by
-// backfill.
+// copying.
 func (s *Span) Holders() []Store {
 	all := s.Sources()
 	for _, t := range s.Targets {
@@ -77,7 +77,7 @@ func (t *Table) Spans() iter.Seq[*Span] {
 	}
 }
 
-// SpansWithTargets iterates over the spans that are assigned for backfill. It is much cheaper than Spans for a
+// SpansWithTargets iterates over the spans that are assigned to targets. It is much cheaper than Spans for a
 // new table that has none.
 func (t *Table) SpansWithTargets() iter.Seq[*Span] {
 	return func(yield func(*Span) bool) {

@@ -18,7 +18,7 @@ func (s *Slot) sum(i int) uint64 {
 
 func (e *Epoch) sum() uint64 {
 	sum := sumOf(e.Replicas, 'E', uint64(e.Slot), uint64(e.Quorum), e.From, e.To, uint64(e.Begin), uint64(e.End), e.Closed, uint64(e.ClosedAt))
-	if len(e.Targets)+len(e.Others) == 0 { // an epoch without a backfill must hash as it did in releases that had no backfill
+	if len(e.Targets)+len(e.Others) == 0 { // an epoch without targets must hash as it did in releases that had no targets
 		return sum
 	}
 	return xxhash.Sum64(appendHolders(binary.LittleEndian.AppendUint64(nil, sum), e.Targets, e.Others))

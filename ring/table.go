@@ -42,7 +42,7 @@ type Table struct {
 	// spans groups the table's epochs lazily, on the first read. While slots are
 	// moving, a table may be replaced after half a second without ever being read.
 	spans func() []Span
-	// hasTargets reports whether any epoch is assigned for backfill.
+	// hasTargets reports whether any epoch is assigned to targets.
 	hasTargets func() bool
 	// closings returns the distinct values of Span.Closed in ascending order, starting with 0.
 	closings func() []uint64

@@ -24,8 +24,8 @@ type Gap struct {
 	// since fetched all samples that the other replicas still had. No node has more samples, so
 	// reads of the range only return a warning.
 	Fetched bool `json:"fetched,omitempty"`
-	// Refetched is true if, since losing samples in this time range, the store has repeated every backfill
-	// that it is receiving. The loss then no longer affects the epochs being backfilled, but only the
+	// Refetched is true if, since losing samples in this time range, the store has copied again every epoch
+	// that is assigned to it. The loss then no longer affects the epochs being copied, but only the
 	// epochs for which the store is itself a replica.
 	Refetched bool `json:"refetched,omitempty"`
 	// Noticed is when the store last detected a loss of samples in this time range, in Unix

@@ -29,7 +29,7 @@ func WithHashFilter(ctx context.Context, chosen func(hash uint64) bool) context.
 const hashIndexBytes = 64 << 20
 
 // hashIndex holds the label hash of every series in a block, to find the series of given slots
-// quickly. During a backfill, each receiving store reads different slots of the same block, several
+// quickly. During copying, each receiving store reads different slots of the same block, several
 // times.
 type hashIndex struct {
 	dir      string

@@ -44,7 +44,7 @@ func (q *headQuerier) selectStored(ctx context.Context, sorted bool, hints *stor
 	switch deleted, err := head.Tombstones(); {
 	case (wantsStored(hints) || hints.Func == "series") && hasLateSamples(head, mint, maxt):
 		indexes = 2
-	case inOrder && mint > head.MaxTime(): // backfills compare future windows
+	case inOrder && mint > head.MaxTime(): // targets compare future windows
 		return storage.EmptyChunkSeriesSet()
 	case inOrder && err == nil && deleted.Total() == 0:
 		mint = max(mint, part.mint)

@@ -95,9 +95,9 @@ func TestThreeNodes(t *testing.T) {
 			r := ask(t, n1.socket, "http://muster/api/v1/cluster/members/n3?force=true", "DELETE", "")
 			return r.code == 200
 		})
-		// These nodes have no storage, so the lost data directory is never backfilled. With two
+		// These nodes have no storage, so the lost data directory is never copied. With two
 		// replicas, n3 may also have had the only copy of some samples.
-		testkit.Until(t, "the status names the loss and the backfill", func() bool {
+		testkit.Until(t, "the status names the loss and the copying", func() bool {
 			st := n1.status()
 			return !st.Healthy && len(st.Problems) == 2 && len(st.Nodes) == 2 && st.Rings[0].Short == 0 &&
 				strings.Contains(st.Problems[0], "too few replicas remain without the lost data directory of n3") &&

@@ -10,7 +10,7 @@ import (
 // Repair is a node's progress in fetching the samples that its store is missing.
 type Repair struct {
 	State      string `json:"state"` // repair status: "fetching", "waiting", "pending", or "away" if the node is down
-	Backfill   bool   `json:"backfill,omitempty"`
+	Copying    bool   `json:"backfill,omitempty"`
 	Since      string `json:"since,omitempty"`
 	Minutes    int64  `json:"minutes"`
 	Percent    int    `json:"percent"`
@@ -21,7 +21,7 @@ type Repair struct {
 }
 
 func repairOf(r health.StoreRepair) *Repair {
-	o := &Repair{State: "fetching", Backfill: r.Backfill, Minutes: r.Minutes, Percent: r.Percent, Samples: r.Samples, HeldUpBy: r.WaitsFor, Text: r.String()}
+	o := &Repair{State: "fetching", Copying: r.Copying, Minutes: r.Minutes, Percent: r.Percent, Samples: r.Samples, HeldUpBy: r.WaitsFor, Text: r.String()}
 	if r.SinceMs != 0 {
 		o.Since = timeText(r.SinceMs)
 	}
@@ -55,8 +55,8 @@ func (o *Status) addRepairs(repairs []health.StoreRepair) {
 }
 
 func stuckText(r health.StoreRepair) string {
-	if r.Backfill {
-		return "the backfill of " + r.Node + " began at " + timeText(r.SinceMs) + " and cannot continue: " + r.WaitsFor
+	if r.Copying {
+		return "the copying to " + r.Node + " began at " + timeText(r.SinceMs) + " and cannot continue: " + r.WaitsFor
 	}
 	return r.Node + " has been missing samples since " + timeText(r.SinceMs) + " and cannot fetch them: " + r.WaitsFor
 }

@@ -164,7 +164,7 @@ func (c *toleranceCauses) addTemporary(o *Status) {
 	}
 }
 
-// acceptLossSteps returns the steps of the first alarm about lost samples, for which backfills wait.
+// acceptLossSteps returns the steps of the first alarm about lost samples, for which copying waits.
 func (o *Status) acceptLossSteps() []Step {
 	for _, alarm := range o.Alarms {
 		if len(alarm.Next) > 0 && alarm.Next[0].Command == acceptLossCommand {

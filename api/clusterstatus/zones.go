@@ -19,7 +19,7 @@ func (o *Status) addZones(st *state.State, healths []*clusterpb.Health, now int6
 			effects = append(effects, fmt.Sprintf("writes to %s of ring %s get 503", state.Plural(z.Slots[name], "slot"), name))
 		}
 		for _, name := range slices.Sorted(maps.Keys(z.Unreadable)) {
-			effects = append(effects, fmt.Sprintf("queries for samples of ring %s up to %s get 503 until a backfill has copied them to another zone", name, state.TimeText(z.Unreadable[name])))
+			effects = append(effects, fmt.Sprintf("queries for samples of ring %s up to %s get 503 until they have been copied to another zone", name, state.TimeText(z.Unreadable[name])))
 		}
 		if z.Voters > 0 {
 			effects = append(effects, fmt.Sprintf("the cluster has no leader: it has %d of %d voters", z.Voters, o.Raft.Voters))

@@ -28,8 +28,8 @@ func removedUntil(st *state.State, t *clusterpb.Tenant, p ring.Period, now int64
 			continue
 		}
 		for _, m := range source.Table().Complete(source.Period, st.Reach(), onMember) {
-			backfilled := slices.ContainsFunc(m.Span.Targets, func(to ring.Target) bool { return st.Holder(to.Store) != nil })
-			if !backfilled && slices.ContainsFunc(m.Silent, func(s ring.Store) bool { return InBucketOnly(st, s) }) {
+			copied := slices.ContainsFunc(m.Span.Targets, func(to ring.Target) bool { return st.Holder(to.Store) != nil })
+			if !copied && slices.ContainsFunc(m.Silent, func(s ring.Store) bool { return InBucketOnly(st, s) }) {
 				end = max(end, m.Period.End+1)
 			}
 		}

@@ -18,7 +18,7 @@ const defaultSilence = 10 * time.Minute
 // acknowledged samples.
 //
 // After a replacement the cluster has fewer replicas of older samples, so a second replacement
-// could lose samples until the backfill is complete.
+// could lose samples until the copying is complete.
 func (a *Admission) checkReplace(ctx context.Context, st *state.State, m *clusterpb.Member) error {
 	now := time.Now()
 	silence := defaultSilence

@@ -13,14 +13,14 @@ func CopyOf(node ring.Store, a *peerpb.StoreAnswer, reach ring.Reach) Copy {
 		c.Gaps = append(c.Gaps, GapOf(g, reach))
 	}
 	if len(a.GetWatermarks()) > 0 {
-		c.Backfills = make(map[uint64][]Gap, len(a.GetWatermarks()))
+		c.Uncopied = make(map[uint64][]Gap, len(a.GetWatermarks()))
 	}
 	for _, w := range a.GetWatermarks() {
 		var gaps []Gap
 		for _, g := range w.GetGaps() {
 			gaps = append(gaps, GapOf(g, ring.FixedReach(0)))
 		}
-		c.Backfills[w.GetRevision()] = gaps
+		c.Uncopied[w.GetRevision()] = gaps
 	}
 	return c
 }

@@ -8,7 +8,7 @@
 //   - A copy is a store's data on one node: the store's own node, or a custodian. A custodian is a
 //     node to which an older release gave the blocks of a departed store.
 //   - A gap is a time range in which a copy may be missing samples.
-//   - A target is a store that backfills a closed epoch with too few replicas. It copies from
+//   - A target is a store that restores a replica of a closed epoch with too few replicas. It copies from
 //     newest to oldest, and its watermark is the oldest time that it has reached.
 //   - A holder is a replica or a target of an epoch.
 //   - A silent node is a node that is not responding.
@@ -22,7 +22,7 @@
 //	voters.go     how many replicas are absent from a vote on conflicting values
 //	recovery.go   sources and verdicts for the time that a cluster recovery lost
 //	tolerance.go  how many nodes may fail
-//	targets.go    which stores backfill under-replicated epochs
+//	targets.go    which stores copy under-replicated epochs
 //	answer.go     conversion of a read response to a Copy
 //	report.go     a bounded summary of a store's gaps for heartbeats
 package coverage

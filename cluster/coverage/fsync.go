@@ -11,7 +11,7 @@ func (v View) survivedPowerCuts(p Part) bool {
 	if p.Verdict != PowerCut || t.GetFsync() == nil {
 		return false
 	}
-	// A backfill records a power cut only if it may have lost samples, so such a target proves nothing.
+	// A target records a power cut only if it may have lost samples, so such a target proves nothing.
 	p.Targets = nil
 	if p.verdict(func(r Replica) Level { return r.Level }) != PowerCut {
 		return false

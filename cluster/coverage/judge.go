@@ -21,7 +21,7 @@ const (
 	Waived
 	// Silent means that a node that may have the samples is not responding.
 	Silent
-	// Salvaged means that a backfill has copied to this store all samples that survived an
+	// Salvaged means that this store has copied, as a target, all samples that survived an
 	// operator-accepted data loss.
 	Salvaged
 	// Cut means that the end of the WAL may have been lost in a power failure.
@@ -38,7 +38,7 @@ type Gap struct {
 	ring.Period
 	Level Level // why samples are missing: one of Damaged, Salvaged, Cut and Fetched
 	// Refetched is true if, since losing the samples, the store has copied again the data that it had
-	// received by backfill. The loss then affects only epochs in which the store was an original replica.
+	// received by copying. The loss then affects only epochs in which the store was an original replica.
 	Refetched bool
 	// Noticed is when the loss of samples was detected, and orders a store's losses. An operator's
 	// acceptance of a loss does not cover losses detected later.
@@ -56,10 +56,10 @@ type Copy struct {
 	// ranges that it last reported.
 	Silent bool
 	Gaps   []Gap
-	// Backfills holds the time ranges that each backfill has not copied yet, including the time
-	// before its watermark. The key is the revision at which the backfill was assigned. A backfill
+	// Uncopied holds the time ranges that each copy assignment has not copied yet, including the time
+	// before its watermark. The key is the revision at which the assignment was made. An assignment
 	// without an entry has not started.
-	Backfills map[uint64][]Gap
+	Uncopied map[uint64][]Gap
 }
 
 // Verdict states whether the samples of some slots in a time range can be read completely. Higher
@@ -82,7 +82,7 @@ const (
 )
 
 // Replica describes how complete one store's copy of some slots is in a time range. The store is an
-// original replica or receives the samples by backfill.
+// original replica or receives the samples by copying.
 type Replica struct {
 	Store ring.Store
 	Level Level
@@ -91,7 +91,7 @@ type Replica struct {
 	// Nodes is the set of responding nodes whose copy of the store is as complete as the Level
 	// field states.
 	Nodes ring.Set
-	// Pending is true for a store that is to receive the samples by backfill and has not copied
+	// Pending is true for a store that is to receive the samples by copying and has not copied
 	// them yet.
 	Pending bool
 	// Noticed is the most recent time at which a loss of samples in this range was detected on the
@@ -103,12 +103,12 @@ type Replica struct {
 // constant.
 type Part struct {
 	Source
-	// Span holds the slots with their replicas and the stores that backfill them. It is nil unless
+	// Span holds the slots with their replicas and the stores that copy them. It is nil unless
 	// the stores are known from a ring's epochs.
 	Span     *ring.Span
 	Replicas []Replica
-	// Targets lists the current members' stores that receive these samples by backfill. One
-	// finished backfill can replace a read quorum.
+	// Targets lists the current members' stores that receive these samples by copying. One
+	// finished target can replace a read quorum.
 	Targets []Replica
 	// Need is the read quorum: the number of replicas that is guaranteed to overlap every write
 	// quorum.
@@ -148,7 +148,7 @@ func (v View) Faults(s Source) []Part {
 }
 
 // judge implements Judge and Faults. If onlyFaults is set, it skips epochs that have a
-// complete read quorum or a complete backfilled copy.
+// complete read quorum or a complete copy on a target.
 func (v View) judge(s Source, onlyFaults bool) iter.Seq[Part] {
 	var parts []Part
 	switch s.Kind {
@@ -167,7 +167,7 @@ func (v View) judge(s Source, onlyFaults bool) iter.Seq[Part] {
 func (v View) judgeEpochs(s Source, onlyFaults bool) iter.Seq[Part] {
 	whole := func(h ring.Target, p ring.Period) bool {
 		return onlyFaults && slices.ContainsFunc(v.Copies(h.Store), func(c Copy) bool {
-			gaps, begun := c.Backfills[h.Revision]
+			gaps, begun := c.Uncopied[h.Revision]
 			return !c.Silent && c.Level(p) == Whole && (h.Revision == 0 || begun && lowest(gaps, p) == Whole)
 		})
 	}
@@ -191,10 +191,10 @@ func (v View) judgeEpochs(s Source, onlyFaults bool) iter.Seq[Part] {
 	}
 }
 
-// A holder is a store that should have an epoch's samples, as an original replica or by backfill,
+// A holder is a store that should have an epoch's samples, as an original replica or by copying,
 // together with its copies and its operator-accepted data losses.
 type holder struct {
-	ring.Target // the store, and the revision at which its backfill was assigned (0 for an original replica)
+	ring.Target // the store, and the revision at which its copying was assigned (0 for an original replica)
 	copies      []Copy
 	accepted    []*clusterpb.AcceptedLoss
 }
@@ -223,7 +223,7 @@ func (h holder) at(p ring.Period) (r Replica) {
 }
 
 // appendHolders appends the stores that should have an epoch's samples, with their copies and accepted
-// losses: the given replicas, and the current members' stores that receive the epoch by backfill.
+// losses: the given replicas, and the current members' stores that receive the epoch by copying.
 func (v View) appendHolders(all []holder, epoch Part, replicas []ring.Store) []holder {
 	add := func(t ring.Target, copies []Copy) {
 		all = append(all, holder{t, copies, v.State.AcceptedLosses(epoch.RingID(), v.Tenant, t.Store)})
@@ -256,7 +256,7 @@ func (v View) split(parts []Part, epoch Part, replicas ...ring.Store) []Part {
 	}
 	for _, h := range holders {
 		for _, c := range h.copies {
-			for _, gaps := range [][]Gap{c.Gaps, c.Backfills[h.Revision]} {
+			for _, gaps := range [][]Gap{c.Gaps, c.Uncopied[h.Revision]} {
 				for _, g := range gaps {
 					divide(g.Period)
 				}
@@ -300,11 +300,11 @@ func lowest(gaps []Gap, p ring.Period) Level {
 	return level
 }
 
-// targetOf returns how complete a store's backfilled copy is in a time range. It ignores power
-// failures, because a backfill syncs its data to disk before it saves its watermark.
+// targetOf returns how complete a target's copy is in a time range. It ignores power
+// failures, because a target syncs its data to disk before it saves its watermark.
 func targetOf(t ring.Target, c Copy, p ring.Period, waived bool) Replica {
 	r := Replica{Store: t.Store}
-	if gaps, begun := c.Backfills[t.Revision]; begun || c.Silent && c.Backfills == nil { // an unresponsive store that has never reported its progress may have finished the backfill
+	if gaps, begun := c.Uncopied[t.Revision]; begun || c.Silent && c.Uncopied == nil { // an unresponsive store that has never reported its progress may have finished copying
 		r.Possible = lowest(gaps, p)
 	}
 	r.Pending = r.Possible == Damaged
@@ -349,7 +349,7 @@ func replicaOf(store ring.Store, copies []Copy, p ring.Period, waived bool) Repl
 	return r
 }
 
-// verdict decides from the state of the replicas and backfilled copies whether a read is
+// verdict decides from the state of the replicas and targets' copies whether a read is
 // complete. All reads use this rule. It does not distinguish lost samples from unreachable ones: for
 // both it returns Unavailable, never Lost.
 func (p Part) verdict(level func(Replica) Level) Verdict {
@@ -370,7 +370,7 @@ func (p Part) verdict(level func(Replica) Level) Verdict {
 		return Accepted
 	case replicas[Silent]+targets[Silent] > 0: // without a read quorum, an unresponsive store may have the only copy of a sample
 		return Unavailable
-	case replicas[Damaged] > 0 && targets[Waived] == 0: // damaged replicas do not count if a finished backfill had replaced them and the loss of that copy was accepted
+	case replicas[Damaged] > 0 && targets[Waived] == 0: // damaged replicas do not count if a finished target had replaced them and the loss of that copy was accepted
 		return Unavailable
 	default:
 		return Accepted
@@ -378,13 +378,13 @@ func (p Part) verdict(level func(Replica) Level) Verdict {
 }
 
 // Holders returns all stores that should have the part's samples: the replicas and the stores that
-// receive them by backfill. A store may appear as both.
+// receive them by copying. A store may appear as both.
 func (p Part) Holders() []Replica {
 	all := make([]Replica, 0, ring.MaxReplicas) // a constant capacity can stay on the caller's stack
 	return append(append(all, p.Replicas...), p.Targets...)
 }
 
-// Stores returns the replicas and backfilled stores whose completeness is one of the given levels.
+// Stores returns the replicas and targets whose completeness is one of the given levels.
 func (p Part) Stores(levels ...Level) (stores []ring.Store) {
 	for _, r := range p.Holders() {
 		if slices.Contains(levels, r.Level) && !slices.Contains(stores, r.Store) {

@@ -12,7 +12,7 @@ import (
 // their timestamps. A remaining range has the level Fetched if power failures lost the samples on all
 // replicas, and the level Damaged otherwise.
 func (v View) Refill(r *state.Ring, s *ring.Span, self ring.Store, written ring.Period) (left []Gap) {
-	if len(s.Others) > 0 { // a recovery lost the record of the replicas, so only a backfill finds all samples
+	if len(s.Others) > 0 { // a recovery lost the record of the replicas, so only copying finds all samples
 		return []Gap{{Period: written}}
 	}
 	epoch := Part{Source: Source{Kind: Epochs, Ring: r, Period: written}, Need: ring.ReadQuorum(s.Replicas.Len(), s.Quorum)}

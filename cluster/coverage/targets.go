@@ -11,7 +11,7 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// Planner chooses the stores that receive a backfill (the backfill targets) for the
+// Planner chooses the stores that receive copies (the copy targets) for the
 // under-replicated epochs in a control state.
 type Planner struct {
 	st  *state.State
@@ -33,7 +33,7 @@ func NewPlanner(st *state.State, now int64) *Planner {
 const maxAssignments = 1 << 14
 
 // Assign returns the command that chooses the stores to which a ring's under-replicated closed
-// epochs are backfilled, or nil if no epoch needs a backfill.
+// epochs are copied, or nil if no epoch needs copying.
 func (p *Planner) Assign(r *state.Ring) *clusterpb.AssignTargets {
 	lacking := false
 	for s := range r.Table.Spans() {
@@ -58,11 +58,11 @@ func (p *Planner) Assign(r *state.Ring) *clusterpb.AssignTargets {
 	return cmd
 }
 
-// LacksTargets reports whether a group of epochs will need a backfill to another store once it is
+// LacksTargets reports whether a group of epochs will need copying to another store once it is
 // closed.
 func (p *Planner) LacksTargets(r *state.Ring, s *ring.Span) bool { return len(p.newTargets(r, s)) > 0 }
 
-// newTargets returns the additional stores to which a group of epochs must be backfilled. It
+// newTargets returns the additional stores to which a group of epochs must be copied. It
 // chooses them for the group's first slot.
 func (p *Planner) newTargets(r *state.Ring, s *ring.Span) (added []ring.Store) {
 	holders := s.Holders()
@@ -140,8 +140,8 @@ func (p *Planner) missingCopies(r *state.Ring, s *ring.Span, staying []ring.Stor
 		staying, added = append(staying, target), append(added, target)
 	}
 	// A sample may have been stored on a departed replica and on too few of the remaining replicas.
-	// If no additional node is needed or available, backfill the remaining replicas from each
-	// other, until the epoch has at least one backfilled copy and tolerates as many node failures
+	// If no additional node is needed or available, let the remaining replicas copy from each
+	// other, until the epoch has at least one copy on a target and tolerates as many node failures
 	// as a new epoch.
 	for len(replicas) > 0 {
 		targets := len(staying) - len(replicas)
@@ -156,13 +156,13 @@ func (p *Planner) missingCopies(r *state.Ring, s *ring.Span, staying []ring.Stor
 	return added
 }
 
-// Stays reports whether a store that has, or is backfilling, a group of epochs still counts as a copy
-// of them, so that no other store has to be backfilled in its place.
+// Stays reports whether a store that has, or is copying, a group of epochs still counts as a copy
+// of them, so that no other store has to copy them in its place.
 //
-// A node that is being removed counts until it has uploaded its blocks, so that the backfilled copies
+// A node that is being removed counts until it has uploaded its blocks, so that the targets' copies
 // need no upload. There are two exceptions, which are replaced immediately. One is a node that keeps
-// the blocks of departed stores: it cannot finish leaving until those are backfilled, possibly to
-// itself. The other is a node that was receiving a backfill, which it does not continue.
+// the blocks of departed stores: it cannot finish leaving until those are copied, possibly to
+// itself. The other is a node that was copying as a target, which it does not continue.
 func (p *Planner) Stays(span *ring.Span, store ring.Store) bool {
 	m, s, recoveries := p.st.Holder(store), p.st.Store(store), p.st.Cluster().GetLostHistory()
 	switch {
@@ -180,9 +180,9 @@ func (p *Planner) Stays(span *ring.Span, store ring.Store) bool {
 	}
 }
 
-// bestTarget chooses a store to backfill a slot to, other than the stores that already have its
+// bestTarget chooses a store to copy a slot to, other than the stores that already have its
 // samples, or returns 0 if none is eligible. It prefers a zone without a copy, and then a current
-// replica of the slot, which keeps the backfill as balanced as the ring.
+// replica of the slot, which keeps the copying as balanced as the ring.
 func (p *Planner) bestTarget(r *state.Ring, slot int, holders []ring.Store) (best ring.Store) {
 	bestRank := -1
 	members := p.st.Members()

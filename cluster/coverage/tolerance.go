@@ -20,7 +20,7 @@ func (p Part) toleranceWithout(nodes ...ring.Store) int {
 	if p.Verdict >= Unavailable {
 		return -1
 	}
-	// Each store with a finished backfill can serve the samples alone, so each adds one tolerated failure.
+	// Each finished target can serve the samples alone, so each adds one tolerated failure.
 	// The replicas on other nodes add the number of failures that they can survive without losing their
 	// read quorum.
 	without, targets := slices.Clone(nodes), 0

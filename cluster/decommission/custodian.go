@@ -41,7 +41,7 @@ type CustodianConfig struct {
 }
 
 // Custodian serves reads from the blocks of departed nodes that an older release handed to this
-// node, until those blocks have been backfilled.
+// node, until those blocks have been copied.
 type Custodian struct {
 	peerpb.UnimplementedCustodyServer
 	*adopted.Stores
@@ -85,7 +85,7 @@ func storeNumber(st *state.State, id [16]byte) ring.Store {
 }
 
 // errReplaced is returned to a node of an older release that tries to hand over its blocks.
-var errReplaced = status.Error(codes.FailedPrecondition, "this release removes nodes by backfill: upgrade all nodes, including the node that is being removed")
+var errReplaced = status.Error(codes.FailedPrecondition, "this release removes nodes by copying their samples: upgrade all nodes, including the node that is being removed")
 
 // Hand rejects a block handover from an older release.
 func (*Custodian) Hand(grpc.BidiStreamingServer[peerpb.HandRequest, peerpb.HandResponse]) error {

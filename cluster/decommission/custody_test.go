@@ -130,7 +130,7 @@ func TestARemovalWaitsForTheUploadAndTheBackfillOfAdoptedBlocks(t *testing.T) {
 		require.Contains(t, b.progress(), "1 blocks are not in the bucket, block "+bucket.lacks.String())
 		*bucket = fakeBucket{safe: true}
 		b.leaver.step(t.Context())
-		require.Contains(t, b.progress(), "the backfill of the blocks that it keeps for n2")
+		require.Contains(t, b.progress(), "the copying of the blocks that it keeps for n2")
 		b.Apply(&clusterpb.SetCustodians{Store: 2, Were: []uint32{3}})
 		b.leaver.step(t.Context())
 		require.True(t, b.emptied(), b.progress())

@@ -2,20 +2,20 @@
 // releases handed to it.
 //
 // A store is one node's data directory. Series are hashed into slots, and an epoch is a period in
-// which a slot had a fixed set of replicas. A backfill target is a store that must copy an epoch.
+// which a slot had a fixed set of replicas. A copy target is a store that must copy an epoch.
 //
 // A removal has the following steps. Each step first checks what has already been done, so that any
 // process and any leader can resume it after a crash:
 //
 //	leader      moves the node's slots away and closes its epochs
 //	Evacuator   waits for the last write, compacts the heads, uploads the blocks and commits EmptyStore
-//	leader      assigns backfill targets to the node's epochs (coverage.Planner)
-//	targets     fetch the epochs, preferably from the leaving node (repair.Backfiller)
+//	leader      assigns copy targets to the node's epochs (coverage.Planner)
+//	targets     fetch the epochs, preferably from the leaving node (repair.Copier)
 //	leader      removes the member once health.StillNeeded reports nothing
 //
 // The Custodian only reads data of releases before 0.4.0. Up to cluster version 4, a leaving node sent
 // its blocks to another node, its custodian, and
 // custodians also rebuilt lost stores. The Custodian serves reads from such blocks, which are in the
-// directory adopted/, until backfill targets have copied them. It then gives up its assignment as
+// directory adopted/, until copy targets have copied them. It then gives up its assignment as
 // custodian and deletes the blocks.
 package decommission

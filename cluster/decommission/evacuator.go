@@ -48,7 +48,7 @@ type EvacuatorConfig struct {
 }
 
 // Evacuator compacts this node's heads and uploads its blocks once the node is being removed and no
-// longer holds any slots. The leader then has other nodes backfill the node's epochs.
+// longer holds any slots. The leader then has other nodes copy the node's epochs.
 type Evacuator struct {
 	cfg EvacuatorConfig
 	log *slog.Logger
@@ -217,10 +217,10 @@ func (l *Evacuator) emptyStore(ctx context.Context, st *state.State, own *cluste
 		return err
 	}
 	if kept := st.StoresKeptBy(ring.Store(own.GetNumber())); len(kept) > 0 {
-		return waitingError("for the backfill of the blocks that it keeps for " + kept[0].GetNode())
+		return waitingError("for the copying of the blocks that it keeps for " + kept[0].GetNode())
 	}
-	if bucketIsEnough := shipped && st.Member(l.cfg.Node).GetDeparture().GetBucketIsEnough(); !bucketIsEnough && !st.Supports(state.Backfill) {
-		return waitingError(fmt.Sprintf("for cluster version %d", state.Backfill))
+	if bucketIsEnough := shipped && st.Member(l.cfg.Node).GetDeparture().GetBucketIsEnough(); !bucketIsEnough && !st.Supports(state.Copying) {
+		return waitingError(fmt.Sprintf("for cluster version %d", state.Copying))
 	}
 	l.setProgress("notifying the leader", "store %d is empty", own.GetNumber())
 	return propose(ctx, l.cfg.Propose, l.cfg.State(), &clusterpb.Command{Change: &clusterpb.Command_EmptyStore{

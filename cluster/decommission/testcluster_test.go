@@ -94,7 +94,7 @@ func (b *testCluster) health() (out []*clusterpb.Health) {
 
 func (b *testCluster) upgrade() {
 	b.t.Helper()
-	b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.Backfill)})
+	b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.Copying)})
 }
 
 // handOver starts a node's removal and hands its blocks to another node to keep, as an older

@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	backfillNeedsUpgrade = "backfill requires cluster version 5: upgrade all nodes, including the nodes being removed"
-	unfinishedBackfill   = " has not finished its backfill"
-	ownGap               = " has lost samples and has not repaired them yet"
+	copyingNeedsUpgrade = "copying samples requires cluster version 5: upgrade all nodes, including the nodes being removed"
+	unfinishedCopying   = " has not finished copying"
+	ownGap              = " has lost samples and has not repaired them yet"
 )
 
 // StillNeeded returns the reasons why a departing store's samples must be kept. A store is
@@ -21,8 +21,8 @@ const (
 // result is empty once the remaining members have copied all its samples, including the samples of
 // deleted tenants that can be restored. The now argument is the cluster time in Unix milliseconds.
 func StillNeeded(s *state.State, store ring.Store, healths []*clusterpb.Health, now int64) (reasons []string) {
-	if !s.Supports(state.Backfill) {
-		return []string{backfillNeedsUpgrade}
+	if !s.Supports(state.Copying) {
+		return []string{copyingNeedsUpgrade}
 	}
 	copies, planner := reportedCopies(s, healths, AbsentOrDraining(healths)).remaining(s), coverage.NewPlanner(s, now)
 	type key struct {
@@ -92,7 +92,7 @@ func (o *obstacles) firstIn(period ring.Period) string {
 // for a time range without the departing store, or "" if they can.
 func coverageObstacle(s *state.State, planner *coverage.Planner, p coverage.Part) string {
 	if planner.LacksTargets(p.Ring, p.Span) {
-		return "ring " + p.Ring.Spec.GetName() + " has epochs without a backfill target"
+		return "ring " + p.Ring.Spec.GetName() + " has epochs without a copy target"
 	}
 	for _, t := range p.Targets {
 		switch m := s.Holder(t.Store); {
@@ -100,7 +100,7 @@ func coverageObstacle(s *state.State, planner *coverage.Planner, p coverage.Part
 		case t.Level == coverage.Silent:
 			return m.GetName() + " is not responding"
 		case t.Pending:
-			return m.GetName() + unfinishedBackfill
+			return m.GetName() + unfinishedCopying
 		case t.Level < coverage.Salvaged && p.Verdict >= coverage.Accepted: // even if an operator has accepted the loss, the departing node may still have the samples that this store is missing
 			return m.GetName() + ownGap
 		}

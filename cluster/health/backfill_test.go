@@ -12,12 +12,12 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// custodianCluster is a test cluster whose nodes report their backfill watermarks and the copies
+// custodianCluster is a test cluster whose nodes report their copying watermarks and the copies
 // that they keep of departed stores.
 type custodianCluster struct {
 	*history
-	backfilled uint64                          // backfills assigned up to this revision have finished
-	lacks      map[ring.Store]map[uint32]int64 // lacks[departed store][member that keeps a copy of it] is the time before which that copy is incomplete
+	copied uint64                          // copy assignments up to this revision have finished
+	lacks  map[ring.Store]map[uint32]int64 // lacks[departed store][member that keeps a copy of it] is the time before which that copy is incomplete
 }
 
 func newKeepers(t testing.TB, rf uint32, nodes ...string) *custodianCluster {
@@ -46,7 +46,7 @@ func (k *custodianCluster) healths(silent ...string) []*clusterpb.Health {
 		own := k.state.Member(r.GetNode()).GetStore()
 		r.ClusterVersionMax = state.NewestVersion
 		for _, revision := range k.assignments(state.StoreOf(own)) {
-			if revision <= k.backfilled {
+			if revision <= k.copied {
 				r.Watermarks = append(r.Watermarks, &clusterpb.Watermark{Revision: revision})
 			}
 		}
@@ -58,10 +58,10 @@ func (k *custodianCluster) healths(silent ...string) []*clusterpb.Health {
 	return out
 }
 
-// backfill assigns all pending backfills to stores and marks them as finished.
-func (k *custodianCluster) backfill() {
+// copyEpochs assigns all pending epochs to stores and marks them as finished.
+func (k *custodianCluster) copyEpochs() {
 	k.assign()
-	k.backfilled = k.rev
+	k.copied = k.rev
 }
 
 // remove removes several nodes from the cluster concurrently.
@@ -74,10 +74,10 @@ func (k *custodianCluster) remove(nodes ...string) {
 	needed := func(name string) []string {
 		return StillNeeded(k.state, state.StoreOf(k.state.Member(name).GetStore()), k.healths(), k.now)
 	}
-	require.Contains(k.t, needed(nodes[0]), "ring default has epochs without a backfill target")
+	require.Contains(k.t, needed(nodes[0]), "ring default has epochs without a copy target")
 	k.assign()
-	require.Contains(k.t, strings.Join(needed(nodes[0]), ", "), "has not finished its backfill")
-	k.backfill()
+	require.Contains(k.t, strings.Join(needed(nodes[0]), ", "), "has not finished copying")
+	k.copyEpochs()
 	for _, name := range nodes {
 		require.Empty(k.t, needed(name))
 		k.do(&clusterpb.RemoveMember{Name: name})
@@ -85,7 +85,7 @@ func (k *custodianCluster) remove(nodes ...string) {
 }
 
 // unreadable counts the slots that cannot be read completely, for some time range, while
-// the named node is down: no backfilled copy is finished and no read quorum responds.
+// the named node is down: no target's copy is finished and no read quorum responds.
 func (k *custodianCluster) unreadable(without string) int {
 	slots := map[int]bool{}
 	up := func(st ring.Store) bool { m := k.state.Holder(st); return m != nil && m.GetName() != without }
@@ -93,7 +93,7 @@ func (k *custodianCluster) unreadable(without string) int {
 		for _, m := range r.Table.Complete(ring.Period{Begin: 0, End: k.now}, k.state.Reach(), func(st ring.Store, _ ring.Period) bool {
 			return up(st) || slices.ContainsFunc(k.state.Store(st).GetCustodians(), func(c uint32) bool { return up(state.StoreOf(c)) && k.lacks[st][c] == 0 })
 		}) {
-			if slices.ContainsFunc(m.Span.Targets, func(t ring.Target) bool { return up(t.Store) && t.Revision <= k.backfilled }) {
+			if slices.ContainsFunc(m.Span.Targets, func(t ring.Target) bool { return up(t.Store) && t.Revision <= k.copied }) {
 				continue
 			}
 			for _, slot := range m.Slots {
@@ -188,7 +188,7 @@ func TestCopiesOnOneNodeAreNoTolerance(t *testing.T) {
 	k.check(false)
 	require.Contains(t, k.found(Repairing, k.healths()), "the samples of tenant acme")
 	require.NotEmpty(t, StillNeeded(k.state, 1, k.healths(), k.now))
-	k.backfill()
+	k.copyEpochs()
 	for n := range uint32(3) {
 		require.Empty(t, StillNeeded(k.state, state.StoreOf(n+1), k.healths(), k.now))
 		k.do(&clusterpb.SetCustodians{Store: n + 1, Were: []uint32{n4}})
@@ -204,14 +204,14 @@ func TestTheSurvivorsOfThreeNodesFetchTheDifference(t *testing.T) {
 	k.do(&clusterpb.RemoveMember{Name: "n3", Force: true})
 	k.spread(state.DefaultRing)
 	require.Zero(t, CoverageOf(k.state, k.healths(), k.now).tolerance)
-	k.backfill()
+	k.copyEpochs()
 	require.Equal(t, 1, CoverageOf(k.state, k.healths(), k.now).tolerance)
 	require.Contains(t, k.found(Short, k.healths()), "the lost data directory of n3")
 
 	k.now += state.Day // during the simulated day, the ring has fewer nodes than its replication factor
 	k.add("n4")
 	require.NotEmpty(t, k.found(Repairing, k.healths()))
-	k.backfill()
+	k.copyEpochs()
 	require.Empty(t, CoverageOf(k.state, k.healths(), k.now).Findings)
 	for s := range k.state.Ring(state.DefaultRing).Table.Spans() {
 		require.True(t, s.Holds(4) || s.Written.End < testTime+3*hour, "%+v", s)
@@ -329,7 +329,7 @@ func TestALostStoreAwaitsItsBackfillIfTheOthersCanRestoreIt(t *testing.T) {
 		require.Contains(t, k.found(want, k.healths()), "the lost data directory of n4", "without a target")
 		require.True(t, k.assign())
 		require.Contains(t, k.found(want, k.healths()), "the lost data directory of n4", "while the target fetches")
-		k.backfill()
+		k.copyEpochs()
 		require.Empty(t, k.found(want, k.healths()))
 	}
 }

@@ -94,7 +94,7 @@ func judgeAll(s *state.State, copies *allCopies, now, expiry int64) *Coverage {
 		for _, source := range sources {
 			faults := judge(class, source).faults
 			for i := range faults {
-				if !deleted || faults[i].kind == Lost { // deleted tenants are not queried, but their losses block backfills and removals
+				if !deleted || faults[i].kind == Lost { // deleted tenants are not queried, but their losses block copying and removals
 					c.add(t.GetId(), copies.nameOf(t), source.Period, &faults[i], unprovable)
 				}
 			}

@@ -17,7 +17,7 @@ type Stage string
 const (
 	StageMoving   Stage = "moving"   // the member's slots move to other nodes
 	StageClosing  Stage = "closing"  // writes may still be routed by the old slot table
-	StageEmptying Stage = "emptying" // the member uploads its blocks, and other nodes backfill its samples
+	StageEmptying Stage = "emptying" // the member uploads its blocks, and other nodes copy its samples
 	StageLeaving  Stage = "leaving"  // another node replaces the member as a Raft voter, then the member is removed
 )
 
@@ -51,7 +51,7 @@ func RemovalProgress(s *state.State, name string, healths []*clusterpb.Health, n
 	h := Of(healths, name)
 	r.Progress = h.GetReport().GetRemovalProgress()
 	emptied := s.Store(st).GetEmptied() != 0
-	if emptied && !s.BucketIsEnough(st) && s.Supports(state.Backfill) { // before cluster version 5 there is no backfill to wait for; another member keeps the blocks
+	if emptied && !s.BucketIsEnough(st) && s.Supports(state.Copying) { // before cluster version 5 there is no copying to wait for; another member keeps the blocks
 		r.WaitsFor = StillNeeded(s, st, healths, now)
 	}
 	switch {
@@ -68,13 +68,13 @@ func RemovalProgress(s *state.State, name string, healths []*clusterpb.Health, n
 		r.Stage = StageEmptying
 		if why := AbsentOrDraining(healths)(m); why != "" {
 			r.WaitsFor = []string{name + " " + why}
-		} else if !s.Supports(state.Backfill) && !m.GetDeparture().GetBucketIsEnough() {
-			r.WaitsFor = []string{backfillNeedsUpgrade}
+		} else if !s.Supports(state.Copying) && !m.GetDeparture().GetBucketIsEnough() {
+			r.WaitsFor = []string{copyingNeedsUpgrade}
 		}
 	case len(r.WaitsFor) > 0:
 		r.Stage, r.Progress = StageEmptying, "other nodes are copying its samples"
 		for _, repair := range StoreRepairs(s, healths) {
-			if i := slices.Index(r.WaitsFor, repair.Node+unfinishedBackfill); i >= 0 {
+			if i := slices.Index(r.WaitsFor, repair.Node+unfinishedCopying); i >= 0 {
 				r.WaitsFor[i] = repair.String()
 			}
 		}

@@ -5,7 +5,7 @@
 //
 // A store is a node's data directory, and a slot is a hash range of a ring's series. An epoch is a
 // period in which a slot's replicas do not change. Package ring describes these terms, and package
-// coverage describes gaps, backfill targets and custodians.
+// coverage describes gaps, copy targets and custodians.
 //
 // The files are:
 //

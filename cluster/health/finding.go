@@ -52,9 +52,9 @@ type fault struct {
 	part   coverage.Part
 	stores []ring.Store
 	needed []ring.Store
-	// backfill is true if the missing replica will be restored by backfilling another
+	// copying is true if the missing replica will be restored by copying to another
 	// store.
-	backfill bool
+	copying bool
 	// addedTo lists the findings to which this problem was already added for another tenant.
 	addedTo []*Finding
 }
@@ -65,7 +65,7 @@ func (c *Coverage) faultOf(p coverage.Part) (f fault, ok bool) {
 	switch p.Verdict {
 	case coverage.Complete, coverage.PowerCut:
 		short := p.Span != nil && copiesOf(p) < p.Ring.RF()
-		f.kind, f.backfill = Repairing, short && c.awaitsBackfill(p)
+		f.kind, f.copying = Repairing, short && c.awaitsCopying(p)
 		faulty = func(r coverage.Replica) bool {
 			// If all replicas lost power, they already have the same surviving samples and no
 			// repair can restore more.
@@ -87,7 +87,7 @@ func (c *Coverage) faultOf(p coverage.Part) (f fault, ok bool) {
 			f.stores = union(f.stores, r.Store)
 		}
 	}
-	if ok = len(f.stores) > 0 || f.backfill || f.kind == Accepted; ok && f.kind == Repairing {
+	if ok = len(f.stores) > 0 || f.copying || f.kind == Accepted; ok && f.kind == Repairing {
 		for _, r := range p.Holders() {
 			f.needed = union(f.needed, slices.DeleteFunc(r.Nodes.Append(nil), func(node ring.Store) bool { return !p.Needs(node) })...)
 		}
@@ -95,7 +95,7 @@ func (c *Coverage) faultOf(p coverage.Part) (f fault, ok bool) {
 	return f, ok
 }
 
-// copiesOf counts the nodes, responsive or not, that have a replica or a backfilled copy of the
+// copiesOf counts the nodes, responsive or not, that have a replica or a target's copy of the
 // samples in the given slots and time range.
 func copiesOf(p coverage.Part) int {
 	if len(p.Span.Others) > 0 { // a recovery lost the record of the replicas
@@ -114,9 +114,9 @@ func copiesOf(p coverage.Part) int {
 	return len(nodes)
 }
 
-// awaitsBackfill reports whether the given slots and time range still need a store to backfill them
+// awaitsCopying reports whether the given slots and time range still need a store to copy them
 // to, or have one that has not finished copying.
-func (c *Coverage) awaitsBackfill(p coverage.Part) bool {
+func (c *Coverage) awaitsCopying(p coverage.Part) bool {
 	return c.planner.LacksTargets(p.Ring, p.Span) ||
 		slices.ContainsFunc(p.Targets, func(t coverage.Replica) bool { return t.Pending && state.Eligible(c.st.Holder(t.Store)) })
 }
@@ -125,7 +125,7 @@ func (c *Coverage) awaitsBackfill(p coverage.Part) bool {
 // its slots.
 func (f fault) addTo(all []fault) []fault {
 	for i, old := range all {
-		if old.kind == f.kind && old.backfill == f.backfill && old.part.Period == f.part.Period && slices.Equal(old.stores, f.stores) && slices.Equal(old.damaged(), f.damaged()) {
+		if old.kind == f.kind && old.copying == f.copying && old.part.Period == f.part.Period && slices.Equal(old.stores, f.stores) && slices.Equal(old.damaged(), f.damaged()) {
 			all[i].needed = union(old.needed, f.needed...)
 			if f.part.Tolerance() < old.part.Tolerance() {
 				all[i].part = f.part
@@ -161,7 +161,7 @@ func (c *Coverage) add(tenant, class string, within ring.Period, f *fault, unpro
 	}
 	kind, deleted := f.kind, c.st.Tenant(tenant) == nil
 	fetches := func(s ring.Store) bool { return c.willRepair(storePeriod{s, period}, unprovable) }
-	if backfill := f.backfill && c.st.Supports(state.Backfill); kind == Repairing && !backfill && !slices.ContainsFunc(f.stores, fetches) {
+	if copying := f.copying && c.st.Supports(state.Copying); kind == Repairing && !copying && !slices.ContainsFunc(f.stores, fetches) {
 		kind = Short
 	}
 	i := slices.IndexFunc(c.Findings, func(old *Finding) bool { return old.Kind == kind && old.ring == f.part.Ring && old.deleted == deleted })
@@ -218,7 +218,7 @@ func (f *Finding) String() string {
 	switch f.Kind {
 	case Lost:
 		if f.deleted {
-			return fmt.Sprintf("%s may be lost, which blocks backfills and removals until the deletion is final: too few replicas remain without %s", samples, stores)
+			return fmt.Sprintf("%s may be lost, which blocks copying and removals until the deletion is final: too few replicas remain without %s", samples, stores)
 		}
 		return fmt.Sprintf("%s may be lost, and queries for them fail with 503: too few replicas remain without %s", samples, stores)
 	case Unavailable:
@@ -229,8 +229,8 @@ func (f *Finding) String() string {
 	case Accepted:
 		return fmt.Sprintf("%s may be incomplete, and query results carry a warning: the data loss on %s was accepted", samples, stores)
 	}
-	if !f.st.Supports(state.Backfill) {
-		return fmt.Sprintf("%s are under-replicated and cannot be repaired before cluster version %d (missing: %s)", samples, state.Backfill, stores)
+	if !f.st.Supports(state.Copying) {
+		return fmt.Sprintf("%s are under-replicated and cannot be repaired before cluster version %d (missing: %s)", samples, state.Copying, stores)
 	}
 	return fmt.Sprintf("%s are under-replicated and cannot be repaired (missing: %s)", samples, stores)
 }
@@ -266,7 +266,7 @@ func (f *Finding) storeNames() string {
 			names = append(names, "stores that are no longer recorded in the control state")
 		case f.st.Holder(n) != nil:
 			names = append(names, s.GetNode())
-		case s.GetLost() == 0 && (s.GetInBucket() && !f.st.Supports(state.Backfill) || s.GetBucketIsEnough() || len(s.GetCustodians()) > 0):
+		case s.GetLost() == 0 && (s.GetInBucket() && !f.st.Supports(state.Copying) || s.GetBucketIsEnough() || len(s.GetCustodians()) > 0):
 			names = append(names, fmt.Sprintf("the former store of %s (%s)", s.GetNode(), f.st.StoreLocation(n)))
 		case f.st.Lost(n):
 			names = append(names, "the lost data directory of "+s.GetNode())

@@ -119,7 +119,7 @@ func TestAnOldCustodianDoesNotBlockTheUpgrade(t *testing.T) {
 }
 
 // An operator has accepted a data loss on n1 and n2. Node n1 is then removed gracefully, and its
-// surviving samples are backfilled to other stores. The loss must still count as accepted.
+// surviving samples are copied to other stores. The loss must still count as accepted.
 func TestAnAcceptanceSurvivesAnOrderlyRemoval(t *testing.T) {
 	k := keepersAt(t, 3, state.NewestVersion, 4)
 	k.do(&clusterpb.PutTenant{Id: "acme"})

@@ -105,8 +105,8 @@ func toleranceAfterMoves(s *state.State, healths []*clusterpb.Health, now int64)
 		}
 	}
 	voters := DesiredVoters(active)
-	// After the backfill, closed epochs tolerate as many failures as new epochs, unless
-	// --bucket-is-enough skips the backfill.
+	// After the copying, closed epochs tolerate as many failures as new epochs, unless
+	// --bucket-is-enough skips the copying.
 	copies := reportedCopies(s, healths, absent)
 	if slices.ContainsFunc(s.Members(), func(m *clusterpb.Member) bool { return m.GetDeparture().GetBucketIsEnough() }) {
 		copies = copies.remaining(s)

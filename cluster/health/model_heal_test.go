@@ -10,7 +10,7 @@ import (
 )
 
 // heal performs one step of the background work of the leader and the running nodes, so that other
-// events can interleave with a backfill. It reports whether anything changed.
+// events can interleave with copying. It reports whether anything changed.
 func (m *model) heal() (progress bool) {
 	progress = m.endRemovals() // finish removals first: a real leader may do so before the nodes have noticed the last simulated event
 	progress = m.assign() || progress
@@ -29,12 +29,12 @@ func (m *model) heal() (progress bool) {
 			}
 			m.own(store).gaps[tenant], progress = left, progress || !slices.Equal(left, before)
 		}
-		progress = state.Eligible(member) && m.backfill(store) || progress
+		progress = state.Eligible(member) && m.copyEpochs(store) || progress
 	}
 	return m.endRemovals() || progress
 }
 
-// assign chooses and commits the stores that will backfill under-replicated epochs.
+// assign chooses and commits the stores that will copy under-replicated epochs.
 func (h *history) assign() (assigned bool) {
 	for _, r := range h.state.AllRings() {
 		if c := coverage.NewPlanner(h.state, h.now).Assign(r); c != nil {
@@ -45,7 +45,7 @@ func (h *history) assign() (assigned bool) {
 	return assigned
 }
 
-// assignments returns the revisions at which a store was chosen to receive a backfill.
+// assignments returns the revisions at which a store was chosen as a copy target.
 func (h *history) assignments(store ring.Store) (revisions []uint64) {
 	for _, r := range h.state.AllRings() {
 		for s := range r.Table.Spans() {
@@ -118,7 +118,7 @@ func (m *model) fetch(self ring.Store, tenant string, period ring.Period, chosen
 }
 
 // fillGap fetches a store's missing samples in a time range and reports whether the range is now
-// complete. It sets the range's Refetched field once the store's backfill progress reflects the
+// complete. It sets the range's Refetched field once the store's copying progress reflects the
 // fetched samples.
 func (m *model) fillGap(self ring.Store, tenant string, g *coverage.Gap) (ends bool) {
 	faults := m.fetch(self, tenant, m.state.Reach()(g.Period), func(s *ring.Span) bool { return s.Holds(self) })
@@ -128,7 +128,7 @@ func (m *model) fillGap(self ring.Store, tenant string, g *coverage.Gap) (ends b
 		}
 		for _, p := range faults {
 			if revision := p.Span.Assigned(self); revision != 0 {
-				b := m.backfillOf(self, revision)
+				b := m.progressOf(self, revision)
 				b.gaps[tenant] = addGap(b.gaps[tenant], coverage.Gap{Period: p.Period, Level: coverage.Salvaged})
 			}
 		}
@@ -137,19 +137,19 @@ func (m *model) fillGap(self ring.Store, tenant string, g *coverage.Gap) (ends b
 	return !slices.ContainsFunc(faults, func(p coverage.Part) bool { return p.Span.Replicas.Has(self) })
 }
 
-func (m *model) backfillOf(self ring.Store, revision uint64) *backfill {
-	all := m.own(self).backfills
+func (m *model) progressOf(self ring.Store, revision uint64) *copyProgress {
+	all := m.own(self).assignments
 	if all[revision] == nil {
-		all[revision] = &backfill{coverage.FarTime, map[string][]coverage.Gap{}}
+		all[revision] = &copyProgress{coverage.FarTime, map[string][]coverage.Gap{}}
 	}
 	return all[revision]
 }
 
-// backfill moves each of a store's watermarks two days further into the past, and retries the
+// copyEpochs moves each of a store's watermarks two days further into the past, and retries the
 // periods that are still missing.
-func (m *model) backfill(self ring.Store) (progress bool) {
+func (m *model) copyEpochs(self ring.Store) (progress bool) {
 	for _, revision := range m.assignments(self) {
-		b := m.backfillOf(self, revision)
+		b := m.progressOf(self, revision)
 		from := min(b.from, m.now) - 2*state.Day
 		if from < testTime {
 			from = -coverage.FarTime

@@ -111,12 +111,12 @@ func (m *model) checkAnswers(status *Coverage) {
 	}
 }
 
-// checkDamage checks a sample that existed before a store lost data. The store's backfilled copy must
+// checkDamage checks a sample that existed before a store lost data. The target's copy must
 // not count as complete if it lacks the sample. If no copy of the sample is left, queries must fail
 // until the operator accepts this loss, even if an earlier loss was accepted.
 func (m *model) checkDamage(store ring.Store, s sample) {
 	at := ring.Period{Begin: s.at, End: s.at}
-	if len(m.assignments(store)) == 0 { // check this only for stores without a backfill: an accepted loss also covers samples that a backfill copied afterwards
+	if len(m.assignments(store)) == 0 { // check this only for stores without copying: an accepted loss also covers samples that a target copied afterwards
 		m.require(m.exists(s) || m.query(s.tenant, at) >= coverage.Unavailable, "an earlier acceptance covers the loss of %+v", s)
 		return
 	}

@@ -28,14 +28,14 @@ type sample struct {
 type content struct {
 	samples map[sample]bool
 	gaps    map[string][]coverage.Gap // ranges of write time with missing samples, by tenant
-	// backfills holds the progress of each backfill, keyed by the revision at which it
+	// assignments holds the progress of each copy assignment, keyed by the revision at which it
 	// was assigned to this store.
-	backfills map[uint64]*backfill
+	assignments map[uint64]*copyProgress
 }
 
-// backfill is the progress of one backfill: its watermark, and each tenant's time ranges
+// copyProgress is the progress of one copy assignment: its watermark, and each tenant's time ranges
 // after the watermark that are still missing.
-type backfill struct {
+type copyProgress struct {
 	from int64
 	gaps map[string][]coverage.Gap
 }
@@ -121,7 +121,7 @@ func (m *model) isUp(node ring.Store) bool {
 
 func (m *model) own(s ring.Store) *content {
 	if m.disks[s] == nil {
-		m.disks[s] = &content{map[sample]bool{}, map[string][]coverage.Gap{}, map[uint64]*backfill{}}
+		m.disks[s] = &content{map[sample]bool{}, map[string][]coverage.Gap{}, map[uint64]*copyProgress{}}
 	}
 	return m.disks[s]
 }
@@ -254,13 +254,13 @@ func (m *model) view(tenant string) coverage.View {
 		if !m.isUp(of) {
 			return []coverage.Copy{{Node: of, Silent: true}}
 		}
-		c := coverage.Copy{Node: of, Backfills: map[uint64][]coverage.Gap{}}
+		c := coverage.Copy{Node: of, Uncopied: map[uint64][]coverage.Gap{}}
 		for _, g := range m.own(of).gaps[tenant] {
 			g.Period = reach(g.Period)
 			c.Gaps = append(c.Gaps, g)
 		}
-		for revision, b := range m.own(of).backfills {
-			c.Backfills[revision] = append(slices.Clone(b.gaps[tenant]), coverage.Gap{Period: ring.Period{Begin: -coverage.FarTime, End: b.from - 1}})
+		for revision, b := range m.own(of).assignments {
+			c.Uncopied[revision] = append(slices.Clone(b.gaps[tenant]), coverage.Gap{Period: ring.Period{Begin: -coverage.FarTime, End: b.from - 1}})
 		}
 		known[of] = []coverage.Copy{c}
 		return known[of]
@@ -277,7 +277,7 @@ func (m *model) healths() []*clusterpb.Health {
 		r := h.GetReport()
 		own := m.own(state.StoreOf(m.state.Member(r.GetNode()).GetStore()))
 		r.ClusterVersionMax, r.Gaps = state.NewestVersion, report(own.gaps)
-		for revision, b := range own.backfills {
+		for revision, b := range own.assignments {
 			w := &clusterpb.Watermark{Revision: revision, Gaps: report(b.gaps)}
 			if b.from > -coverage.FarTime {
 				w.FromMs = &b.from

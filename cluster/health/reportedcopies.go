@@ -29,7 +29,7 @@ type reportedCopy struct {
 	node   ring.Store
 	silent bool
 	gaps   []*clusterpb.Gap
-	// watermarks is the backfill progress. It is only set for a member's own store.
+	// watermarks is the copying progress. It is only set for a member's own store.
 	watermarks []*clusterpb.Watermark
 	// closed is the set of tenants whose TSDB the node cannot open and therefore cannot
 	// serve.
@@ -177,14 +177,14 @@ func (c *allCopies) of(tenant string, ringID uint64) func(ring.Store) []coverage
 			closed := one.closed.truncated || one.closed.has(tenant)
 			next := coverage.Copy{Node: one.node, Silent: one.silent || closed, Gaps: c.gapsOf(one.gaps, tenant, ringID, reach)}
 			if len(one.watermarks) > 0 {
-				next.Backfills = map[uint64][]coverage.Gap{}
+				next.Uncopied = map[uint64][]coverage.Gap{}
 			}
 			for _, w := range one.watermarks {
 				gaps := c.gapsOf(w.GetGaps(), tenant, ringID, ring.FixedReach(0))
 				if w.FromMs != nil {
 					gaps = append(gaps, coverage.Gap{Period: coverage.PeriodOf(-coverage.FarTime, w.GetFromMs()-1)})
 				}
-				next.Backfills[w.GetRevision()] = gaps
+				next.Uncopied[w.GetRevision()] = gaps
 			}
 			out = append(out, next)
 		}

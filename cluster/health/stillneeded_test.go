@@ -50,7 +50,7 @@ func TestEachTenantNeedsAStoreForItsOwnRetention(t *testing.T) {
 		}
 		store := k.leave(fmt.Sprint("n", 1+r.IntN(6)))
 		k.do(&clusterpb.EmptyStore{Store: uint32(store)})
-		k.backfill()
+		k.copyEpochs()
 		for range 5 {
 			healths := k.healths()
 			for _, h := range healths {

@@ -35,8 +35,8 @@ type StoreRepair struct {
 	WaitsFor string
 	// Away is true if the node is not responding to the leader.
 	Away bool
-	// Backfill is true if the node is receiving a backfill of past epochs.
-	Backfill bool
+	// Copying is true if the node is copying past epochs.
+	Copying bool
 }
 
 // StoreRepairs lists the nodes whose stores are missing samples, according to the nodes' own
@@ -63,14 +63,14 @@ func StoreRepairs(s *state.State, healths []*clusterpb.Health) []StoreRepair {
 			Minutes: max(own.GetMinutes(), missed[string(s.Store(state.StoreOf(m.GetStore())).GetId())]),
 		}
 		if own == nil && r.Minutes == 0 {
-			if r.WaitsFor = backfillObstacle(s, m, healths); r.WaitsFor == "" || r.Away {
+			if r.WaitsFor = copyingObstacle(s, m, healths); r.WaitsFor == "" || r.Away {
 				continue
 			}
-			r.Backfill = true
+			r.Copying = true
 		}
 		if own != nil && !r.Away {
 			r.Samples, r.SinceMs, r.WaitsFor = own.GetSamples(), own.GetSinceMs(), own.GetHeldUpBy()
-			r.Backfill = own.GetBackfill()
+			r.Copying = own.GetBackfill()
 			r.ETA = time.Duration(own.GetLeftMs()) * time.Millisecond
 			r.Percent = int(min(own.GetDoneMinutes()*100/max(r.Minutes, 1), 99))
 		}
@@ -79,11 +79,11 @@ func StoreRepairs(s *state.State, healths []*clusterpb.Health) []StoreRepair {
 	return out
 }
 
-// backfillObstacle returns the reason why the epochs of a member's lost disk cannot be closed to
-// writes, or "" if nothing blocks them. Epochs must be closed before they can be backfilled.
-func backfillObstacle(s *state.State, m *clusterpb.Member, healths []*clusterpb.Health) string {
+// copyingObstacle returns the reason why the epochs of a member's lost disk cannot be closed to
+// writes, or "" if nothing blocks them. Epochs must be closed before they can be copied.
+func copyingObstacle(s *state.State, m *clusterpb.Member, healths []*clusterpb.Health) string {
 	for _, store := range s.Stores() {
-		if n := state.StoreOf(store.GetNumber()); store.GetNode() == m.GetName() && s.Lost(n) && s.Supports(state.Backfill) {
+		if n := state.StoreOf(store.GetNumber()); store.GetNode() == m.GetName() && s.Lost(n) && s.Supports(state.Copying) {
 			if waits := unannouncedStores(s, s.AllRings(), n, healths); len(waits) > 0 {
 				return waits[0]
 			}
@@ -100,8 +100,8 @@ func (r StoreRepair) IsStuck(now int64) bool {
 // String describes the repair in one line.
 func (r StoreRepair) String() string {
 	text, done := r.Node+" is missing ", "compared"
-	if r.Backfill {
-		text, done = r.Node+" is backfilling ", "done"
+	if r.Copying {
+		text, done = r.Node+" is copying ", "done"
 	}
 	if r.Minutes > 0 {
 		text += minutesText(r.Minutes) + " of "
@@ -110,8 +110,8 @@ func (r StoreRepair) String() string {
 	switch {
 	case r.Away:
 		return text + "; repair starts when it returns"
-	case r.SinceMs == 0 && r.Backfill:
-		return "the backfill of the lost disk of " + r.Node + " is waiting: " + r.WaitsFor
+	case r.SinceMs == 0 && r.Copying:
+		return "the copying for the lost disk of " + r.Node + " is waiting: " + r.WaitsFor
 	case r.SinceMs == 0:
 		return text + "; repair starts soon"
 	}

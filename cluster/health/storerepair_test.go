@@ -37,7 +37,7 @@ func TestRepairsAreToldInOneLine(t *testing.T) {
 		"n3 is missing 1 minute of samples, 0% compared; waiting: n2 does not answer": func(_ *history, all []*clusterpb.Health) {
 			all[2].Report.Repair = &clusterpb.Repair{SinceMs: testTime, Minutes: 1, HeldUpBy: "n2 does not answer"}
 		},
-		"n3 is backfilling 10 days of samples, 25% done, about 1h0m0s left": func(_ *history, all []*clusterpb.Health) {
+		"n3 is copying 10 days of samples, 25% done, about 1h0m0s left": func(_ *history, all []*clusterpb.Health) {
 			all[2].Report.Repair = &clusterpb.Repair{Backfill: true, SinceMs: testTime, Minutes: 14400, DoneMinutes: 3600, LeftMs: 3600_000}
 		},
 		"n3 is missing 2 days of samples, 99% compared": func(_ *history, all []*clusterpb.Health) {

@@ -34,7 +34,7 @@ func TestBucketLossSurvivesTheRemovalOfTheDamagedNode(t *testing.T) {
 	require.NotEmpty(t, losses)
 	k.do(&clusterpb.AcceptLoss{Losses: losses})
 	k.do(&clusterpb.EmptyStore{Store: uint32(k.leave("n2")), InBucket: true})
-	k.backfill()
+	k.copyEpochs()
 	k.do(&clusterpb.RemoveMember{Name: "n2"})
 	all := k.healths()
 	require.NotEmpty(t, all[0].GetReport().GetWatermarks())

@@ -12,24 +12,24 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// The leader delays choosing backfill targets (the stores that receive copies of under-replicated
+// The leader delays choosing copy targets (the stores that receive copies of under-replicated
 // data) while slots are moving, because the slots' new replicas are the best choice. It waits at
 // most longMove, or stalledMove while a member is unresponsive, because the move may need that
 // member.
 const (
 	longMove    = 10 * time.Minute
 	stalledMove = 30 * time.Second
-	// maxCloseWait is the longest time that choosing backfill targets is delayed after a slot move,
+	// maxCloseWait is the longest time that choosing copy targets is delayed after a slot move,
 	// so that the epochs that the move ended can be closed first.
 	maxCloseWait = 3 * time.Second
 )
 
-// assignTargets chooses the stores that receive backfill copies of under-replicated past epochs. It
+// assignTargets chooses the stores that receive copies of under-replicated past epochs. It
 // does not wait until the cluster time is trusted, which takes an hour after a long outage: a wrong
 // time can at worst add an unnecessary replica.
 func (l *Term) assignTargets(ctx context.Context) error {
 	f, now := l.gather(), l.clock.Now().UnixMilli()
-	if !f.st.Supports(state.Backfill) || awaitsJoin(f, now) {
+	if !f.st.Supports(state.Copying) || awaitsJoin(f, now) {
 		return nil
 	}
 	planner, wait := coverage.NewPlanner(f.st, now), longMove
@@ -49,7 +49,7 @@ func (l *Term) assignTargets(ctx context.Context) error {
 	return nil
 }
 
-// awaitsJoin reports whether choosing the stores that receive backfill copies should wait for a
+// awaitsJoin reports whether choosing the stores that receive copies should wait for a
 // joining node, which may replace the node whose replicas are missing. The wait is shorter until
 // the joining node has sent its first heartbeat. The now parameter is in Unix milliseconds.
 func awaitsJoin(f *Facts, now int64) bool {
@@ -62,8 +62,8 @@ func awaitsJoin(f *Facts, now int64) bool {
 	})
 }
 
-// awaitsMove reports whether choosing the stores that receive backfill copies should wait until a
-// ring's slots have finished moving. Otherwise each epoch that ends later would need a backfill of
+// awaitsMove reports whether choosing the stores that receive copies should wait until a
+// ring's slots have finished moving. Otherwise each epoch that ends later would need an assignment of
 // its own, which would compare the same samples again. The now parameter is in Unix milliseconds.
 func awaitsMove(r *state.Ring, now int64, wait time.Duration) bool {
 	if move := r.Spec.GetMove(); state.IsMoveRunning(move) {

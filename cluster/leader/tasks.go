@@ -223,7 +223,7 @@ func (l *Term) round(ctx context.Context) {
 		{"complete delayed deletions", l.endDeletions},
 		{"confirm erased series", l.confirmErasure},
 		{"move slots", l.moves.run},
-		{"assign backfill targets", l.assignTargets},
+		{"assign copy targets", l.assignTargets},
 		{"complete drains and removals", l.endDepartures},
 		{"raise the cluster version", l.upgrade},
 	} {

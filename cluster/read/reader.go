@@ -55,7 +55,7 @@ type Reader struct {
 	// as uploaded.
 	shippedTo ShippedTo
 	openBlock OpenBlock // nil if this node has no bucket
-	// watermarks returns a tenant's backfill watermarks. If it is nil, responses
+	// watermarks returns a tenant's watermarks as a copy target. If it is nil, responses
 	// report none.
 	watermarks func(tsdb.Key) []*peerpb.TenantWatermark
 	// memory limits the memory of reads. If it is nil, there is no limit.
@@ -72,7 +72,7 @@ func NewReader(store [16]byte, state func() *state.State, data Data, log *slog.L
 // ReadAdopted makes the reader also read the stores of departed nodes. Call it before the first read.
 func (r *Reader) ReadAdopted(kept AdoptedStores) { r.kept = kept }
 
-// ReportWatermarks makes the reader include the store's backfill watermarks in its responses. Call
+// ReportWatermarks makes the reader include the store's watermarks as a copy target in its responses. Call
 // it before the first read.
 func (r *Reader) ReportWatermarks(of func(tsdb.Key) []*peerpb.TenantWatermark) { r.watermarks = of }
 
@@ -147,7 +147,7 @@ func (r *Reader) read(ctx context.Context, req *peerpb.SelectRequest, send func(
 	return send(&peerpb.SelectResponse{Provenance: provenance})
 }
 
-// withPending is the context key that marks a read which applies only final deletions, as a repair or backfill does.
+// withPending is the context key that marks a read which applies only final deletions, as a repair or copying does.
 type withPending struct{}
 
 // SelectContext returns the context with which Open applies the deletions that a request asks for.

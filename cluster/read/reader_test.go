@@ -11,19 +11,19 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// backfillingData is a store that finishes a backfill right after a read has opened the tenant.
-type backfillingData struct {
+// copyingData is a store that finishes copying right after a read has opened the tenant.
+type copyingData struct {
 	slowStore
 	finished bool
 }
 
-func (d *backfillingData) ChunkQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error) {
+func (d *copyingData) ChunkQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error) {
 	defer func() { d.finished = true }()
 	return d.slowStore.ChunkQuerier(key, mint, maxt)
 }
 
 func TestABackfillThatEndsDuringAReadDoesNotCountForIt(t *testing.T) {
-	data := &backfillingData{}
+	data := &copyingData{}
 	r := NewReader([16]byte{1}, state.EmptyState, data, nil)
 	r.ReportWatermarks(func(tsdb.Key) []*peerpb.TenantWatermark {
 		if !data.finished {

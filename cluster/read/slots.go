@@ -32,7 +32,7 @@ func inSlots(ctx context.Context, req *peerpb.SelectRequest) (context.Context, f
 	}, nil
 }
 
-// slotSeries filters a series set by label hash. It is used only for repair and backfill, so it is
+// slotSeries filters a series set by label hash. It is used only for repair and copying, so it is
 // throttled to give writes priority.
 type slotSeries struct {
 	storage.ChunkSeriesSet

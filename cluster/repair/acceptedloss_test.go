@@ -21,7 +21,7 @@ func (b *testCluster) joinLater() (written time.Time, n3 *testNode) {
 	return written, n3
 }
 
-// endsWithAllSamples runs repair and backfill, with their normal backoffs, until the node's removal
+// endsWithAllSamples runs repair and copying, with their normal backoffs, until the node's removal
 // can finish.
 func (b *testCluster) endsWithAllSamples(leaving *testNode) {
 	b.t.Helper()
@@ -29,7 +29,7 @@ func (b *testCluster) endsWithAllSamples(leaving *testNode) {
 		require.Less(b.t, round, 5, "the removal waits: %v", b.stillNeeded(leaving))
 		for _, p := range b.nodes {
 			require.NoError(b.t, p.healer.fillGaps(b.t.Context()))
-			p.backfiller.round(b.t.Context())
+			p.copier.round(b.t.Context())
 		}
 	}
 	b.drop(leaving)
@@ -59,7 +59,7 @@ func TestATargetWithAGapThatNeverEndsLetsARemovalEnd(t *testing.T) {
 	})
 }
 
-// n3 loses the blocks that it backfilled from n2. The samples of its own slots are lost too, and
+// n3 loses the blocks that it copied from n2. The samples of its own slots are lost too, and
 // the operator accepts both losses.
 func TestARemovalWaitsUntilATargetHasFetchedItsGapAgain(t *testing.T) {
 	onVersion5(t, 3, 1, func(t *testing.T, b *testCluster) {
@@ -69,7 +69,7 @@ func TestARemovalWaitsUntilATargetHasFetchedItsGapAgain(t *testing.T) {
 		}
 		b.beginRemoval(n2)
 		b.empty(n2, false)
-		b.backfill()
+		b.copyEpochs()
 		require.Empty(t, b.stillNeeded(n2))
 		b.damage(n3) // n3's own samples are still in the head and survive
 		require.Less(t, len(b.samples(b.nodes[0]))+len(b.samples(n3)), series)
@@ -78,7 +78,7 @@ func TestARemovalWaitsUntilATargetHasFetchedItsGapAgain(t *testing.T) {
 	})
 }
 
-// The leaving node has lost samples too, so the store that backfills from it cannot repair its own
+// The leaving node has lost samples too, so the store that copies from it cannot repair its own
 // loss until the operator accepts the data loss.
 func TestAnAcceptanceEndsTheBackoffOfAGap(t *testing.T) {
 	onVersion5(t, 2, 1, func(t *testing.T, b *testCluster) {
@@ -102,7 +102,7 @@ func TestATargetThatHasLostALastCopyLetsTheNextRemovalEnd(t *testing.T) {
 		n1 := b.nodes[0]
 		b.beginRemoval(n1)
 		b.empty(n1, false)
-		b.backfill()
+		b.copyEpochs()
 		require.NoError(t, n3.DB.Gaps().Declare(written, time.Now()))
 		b.acceptLoss()
 		b.endsWithAllSamples(n1)

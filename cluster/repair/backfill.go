@@ -23,16 +23,16 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// Backfiller copies to this store the closed epochs that the leader has assigned to it, one block
+// Copier copies to this store the closed epochs that the leader has assigned to it, one block
 // time range (window) at a time, newest first.
 //
 // A window's watermark is saved after its blocks. After a crash the window is compared again, and
 // only the samples that are still missing are fetched.
-type Backfiller struct {
+type Copier struct {
 	fetcher
 	wake timing.Notifier
 
-	// After an incomplete backfill pass, the next pass waits until retryAt, or until the cluster
+	// After an incomplete copy pass, the next pass waits until retryAt, or until the cluster
 	// changes in a way that might let it succeed (see fingerprintOf).
 	retryAt     time.Time
 	backoff     time.Duration
@@ -46,14 +46,14 @@ type Backfiller struct {
 	}
 }
 
-// NewBackfiller returns a Backfiller that shares the configuration and metrics of the node's
+// NewCopier returns a Copier that shares the configuration and metrics of the node's
 // Healer.
-func NewBackfiller(healer *Healer) *Backfiller {
-	b := &Backfiller{fetcher: fetcher{cfg: healer.cfg, metrics: healer.metrics, recvTimeout: healer.recvTimeout}, wake: timing.NewNotifier()}
+func NewCopier(healer *Healer) *Copier {
+	b := &Copier{fetcher: fetcher{cfg: healer.cfg, metrics: healer.metrics, recvTimeout: healer.recvTimeout}, wake: timing.NewNotifier()}
 	b.checkSpace = func() error { return checkSpace(filepath.Dir(healer.cfg.File), healer.cfg.KeepFree) }
 	auto := promauto.With(healer.cfg.Reg)
 	auto.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "muster_backfill_progress_ratio", Help: "Completed fraction of this node's running backfill; 1 if none is running.",
+		Name: "muster_backfill_progress_ratio", Help: "Completed fraction of this node's copying of older samples; 1 if it is not copying.",
 	}, func() float64 {
 		if r := b.Progress(); r.GetMinutes() > 0 {
 			return float64(r.GetDoneMinutes()) / float64(r.GetMinutes())
@@ -61,13 +61,13 @@ func NewBackfiller(healer *Healer) *Backfiller {
 		return 1
 	})
 	auto.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "muster_backfill_remaining_seconds", Help: "Estimated time until this node has finished its backfill; 0 if none is running or there is no estimate.",
+		Name: "muster_backfill_remaining_seconds", Help: "Estimated time until this node has finished copying older samples; 0 if it is not copying or has no estimate.",
 	}, func() float64 { return (time.Duration(b.Progress().GetLeftMs()) * time.Millisecond).Seconds() })
 	return b
 }
 
-// Watermarks returns this store's backfill watermarks in the form that heartbeats carry.
-func (b *Backfiller) Watermarks() []*clusterpb.Watermark {
+// Watermarks returns this store's watermarks in the form that heartbeats carry.
+func (b *Copier) Watermarks() []*clusterpb.Watermark {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	cfg, last := &b.cfg, &b.reported
@@ -77,13 +77,13 @@ func (b *Backfiller) Watermarks() []*clusterpb.Watermark {
 	return last.list
 }
 
-// Wake triggers an early check for new backfill assignments. It never blocks.
-func (b *Backfiller) Wake() { b.wake.Notify() }
+// Wake triggers an early check for new copy assignments. It never blocks.
+func (b *Copier) Wake() { b.wake.Notify() }
 
 // awaitAnnouncements waits up to two seconds for the source nodes to report in their heartbeats
-// that they have stopped writing to the newly closed epochs. A backfill pass that started earlier
+// that they have stopped writing to the newly closed epochs. A copy pass that started earlier
 // would fail and have to be repeated.
-func (b *Backfiller) awaitAnnouncements(ctx context.Context) {
+func (b *Copier) awaitAnnouncements(ctx context.Context) {
 	for range 20 {
 		select {
 		case <-ctx.Done():
@@ -96,8 +96,8 @@ func (b *Backfiller) awaitAnnouncements(ctx context.Context) {
 	}
 }
 
-// Run runs backfill passes until ctx is canceled.
-func (b *Backfiller) Run(ctx context.Context) error {
+// Run runs copy passes until ctx is canceled.
+func (b *Copier) Run(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():
@@ -112,9 +112,9 @@ func (b *Backfiller) Run(ctx context.Context) error {
 	}
 }
 
-// round runs one backfill pass, unless it is backing off after a failed pass and the cluster has
+// round runs one copy pass, unless it is backing off after a failed pass and the cluster has
 // not changed since.
-func (b *Backfiller) round(ctx context.Context) {
+func (b *Copier) round(ctx context.Context) {
 	h, st, start := &b.fetcher, b.cfg.State(), time.Now()
 	assigned, oldest := h.assigned(st), b.oldestSample(st)
 	if fingerprint := b.fingerprintOf(st, assigned); fingerprint != b.fingerprint {
@@ -129,7 +129,7 @@ func (b *Backfiller) round(ctx context.Context) {
 	if err == nil || ctx.Err() != nil {
 		return
 	}
-	// A backfill pass compares every time window that is not copied yet, which is expensive. A first
+	// A copy pass compares every time window that is not copied yet, which is expensive. A first
 	// failure, or one in a pass that completed a window, may be due to a source's restart. After any
 	// other failure, back off for at least ten times the duration of the pass.
 	least, most := time.Duration(0), gapBackoff
@@ -146,10 +146,10 @@ func (b *Backfiller) round(ctx context.Context) {
 	b.retryAt = time.Now().Add(pause)
 	h.metrics.failures.Inc()
 	h.progress.setError(err)
-	h.cfg.Log.Warn("backfill incomplete, retrying", "pause", pause.Round(time.Millisecond), "err", err)
+	h.cfg.Log.Warn("copying incomplete, retrying", "pause", pause.Round(time.Millisecond), "err", err)
 }
 
-// assigned returns this store's backfill assignments. Each is keyed by the control state revision
+// assigned returns this store's copy assignments. Each is keyed by the control state revision
 // that created it, and maps to the latest sample timestamp that its epochs can contain.
 func (h *fetcher) assigned(st *state.State) map[uint64]int64 {
 	all, self, reach := map[uint64]int64{}, h.self(st), st.Reach()
@@ -164,8 +164,8 @@ func (h *fetcher) assigned(st *state.State) map[uint64]int64 {
 }
 
 // fingerprintOf returns a string that changes whenever the cluster changes in a way that might let
-// a failed backfill pass succeed.
-func (b *Backfiller) fingerprintOf(st *state.State, assigned map[uint64]int64) string {
+// a failed copy pass succeed.
+func (b *Copier) fingerprintOf(st *state.State, assigned map[uint64]int64) string {
 	if len(assigned) == 0 {
 		return ""
 	}
@@ -178,10 +178,10 @@ func (b *Backfiller) fingerprintOf(st *state.State, assigned map[uint64]int64) s
 	return text
 }
 
-// pass fetches every time window that any of this store's backfill assignments has not copied yet.
+// pass fetches every time window that any of this store's copy assignments has not copied yet.
 // It returns early if the assignments change, so that the next pass compares the remaining windows
 // once for all assignments.
-func (b *Backfiller) pass(ctx context.Context, st *state.State, assigned map[uint64]int64) error {
+func (b *Copier) pass(ctx context.Context, st *state.State, assigned map[uint64]int64) error {
 	h, marks := &b.fetcher, b.cfg.Watermarks
 	if err := b.forgetExpired(st, assigned); err != nil {
 		return err
@@ -243,15 +243,15 @@ func (b *Backfiller) pass(ctx context.Context, st *state.State, assigned map[uin
 		}
 	}
 	if incomplete == nil {
-		h.cfg.Log.Info("backfill finished", "samples", h.Progress().GetSamples(), "took", time.Since(start).Round(time.Millisecond))
+		h.cfg.Log.Info("copying finished", "samples", h.Progress().GetSamples(), "took", time.Since(start).Round(time.Millisecond))
 		h.progress.end()
 	}
 	return incomplete
 }
 
-// fetch copies from other stores the samples in period p that the given backfill assignments have
+// fetch copies from other stores the samples in period p that the given copy assignments have
 // not copied yet.
-func (b *Backfiller) fetch(ctx context.Context, st *state.State, assigned map[uint64]int64, p ring.Period, timedOut map[string]bool) ([]fault, error) {
+func (b *Copier) fetch(ctx context.Context, st *state.State, assigned map[uint64]int64, p ring.Period, timedOut map[string]bool) ([]fault, error) {
 	marks, self := b.cfg.Watermarks.all(), b.self(st)
 	return b.fetchFromHolders(ctx, st, p, timedOut, func(k tsdb.Key, s *ring.Span) []ring.Period {
 		if _, ok := assigned[s.Assigned(self)]; !ok {
@@ -261,7 +261,7 @@ func (b *Backfiller) fetch(ctx context.Context, st *state.State, assigned map[ui
 	})
 }
 
-// recordFaults applies the change function to the backfill watermarks, adds the time ranges that could
+// recordFaults applies the change function to the watermarks, adds the time ranges that could
 // not be copied completely (faults), and saves the result. The resets argument is the value of
 // Watermarks.resets that the caller read earlier; if the watermarks have been reset since, nothing is
 // changed.
@@ -284,9 +284,9 @@ func (h *fetcher) recordFaults(faults []fault, resets uint64, change func(assign
 	})
 }
 
-// missingWindows returns the block time ranges that at least one backfill assignment has not copied
+// missingWindows returns the block time ranges that at least one copy assignment has not copied
 // yet, newest first. The oldest range also represents all earlier time.
-func (b *Backfiller) missingWindows(assigned map[uint64]int64, oldest int64) []ring.Period {
+func (b *Copier) missingWindows(assigned map[uint64]int64, oldest int64) []ring.Period {
 	all, newest := b.cfg.Watermarks.all(), finished
 	for revision, end := range assigned {
 		if all.of(revision).incomplete(coverage.Always) {
@@ -318,7 +318,7 @@ func firstSample(st *state.State, now int64) int64 {
 // oldestSample returns the earliest possible timestamp of an unexpired sample, in Unix
 // milliseconds. While a store is being removed from the cluster, the cluster's creation time is not
 // used as a bound, because the clock may have been ahead when that time was recorded.
-func (b *Backfiller) oldestSample(st *state.State) int64 {
+func (b *Copier) oldestSample(st *state.State) int64 {
 	now := b.cfg.EarliestTime().UnixMilli()
 	switch {
 	case st.RetainsForever():
@@ -331,7 +331,7 @@ func (b *Backfiller) oldestSample(st *state.State) int64 {
 }
 
 // forgetExpired deletes the watermarks of assignments whose epochs have expired.
-func (b *Backfiller) forgetExpired(st *state.State, assigned map[uint64]int64) error {
+func (b *Copier) forgetExpired(st *state.State, assigned map[uint64]int64) error {
 	expired := func(revision uint64) bool {
 		_, ok := assigned[revision]
 		return !ok && revision <= st.Revision()
@@ -344,13 +344,13 @@ func (b *Backfiller) forgetExpired(st *state.State, assigned map[uint64]int64) e
 	})
 }
 
-// A backfill leaves reservePercent of the disk, but at most maxReserve bytes, free for live writes.
+// Copying leaves reservePercent of the disk, but at most maxReserve bytes, free for live writes.
 const (
 	reservePercent = 15
 	maxReserve     = 5 << 30
 )
 
-var errLowDiskSpace = errors.New("backfill paused because of low disk space")
+var errLowDiskSpace = errors.New("copying paused because of low disk space")
 
 // checkSpace applies checkReserve to the disk of a directory.
 func checkSpace(dir string, keepFree func(int64)) error {

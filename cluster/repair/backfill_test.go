@@ -22,9 +22,9 @@ func TestALostStoreIsBackfilled(t *testing.T) {
 		b.writeMinute(from.Add(3 * time.Hour))
 		b.writeMinute(from.Add(3*time.Hour + 30*time.Minute))
 		require.NoError(t, b.nodes[2].DB.Cut(t.Context(), b.key))
-		for _, i := range []int{1, 2} { // the store that was backfilled first serves as a source when the next node loses its disk
+		for _, i := range []int{1, 2} { // the store that copied first serves as a source when the next node loses its disk
 			b.loseDisk(i, time.Now())
-			b.backfill()
+			b.copyEpochs()
 			b.requireRestored(180)
 		}
 	})
@@ -40,7 +40,7 @@ func TestASampleOnTwoReplicasSurvivesTheLossOfOne(t *testing.T) {
 				for _, i := range []int{1, 2, 0} {
 					b.loseDisk(i, time.Now())
 					require.Zero(t, b.tolerance())
-					b.backfill()
+					b.copyEpochs()
 					require.Len(t, b.samples(b.nodes[i]), series)
 					require.Equal(t, 1, b.tolerance())
 				}
@@ -50,7 +50,7 @@ func TestASampleOnTwoReplicasSurvivesTheLossOfOne(t *testing.T) {
 	}
 }
 
-// While another replica is down, the new store backfills the samples of the reachable replica but
+// While another replica is down, the new store copies the samples of the reachable replica but
 // does not count as a complete copy yet.
 func TestATargetDoesNotCountUntilEnoughSourcesAreHeard(t *testing.T) {
 	onCopies(t, func(t *testing.T, b *testCluster) {
@@ -59,13 +59,13 @@ func TestATargetDoesNotCountUntilEnoughSourcesAreHeard(t *testing.T) {
 		b.assign()
 		n2 := b.nodes[1]
 		b.down["n3"] = true
-		n2.backfiller.round(t.Context())
+		n2.copier.round(t.Context())
 		require.Len(t, b.samples(n2), series)
-		require.Contains(t, n2.backfiller.Progress().GetHeldUpBy(), "too few replicas responded")
+		require.Contains(t, n2.copier.Progress().GetHeldUpBy(), "too few replicas responded")
 		require.NotEmpty(t, b.status().Of(health.Unavailable))
 		b.down["n3"] = false
-		n2.backfiller.round(t.Context()) // the backfill retries without backoff because n3 is reachable again
-		require.Nil(t, n2.backfiller.Progress())
+		n2.copier.round(t.Context()) // the copying retries without backoff because n3 is reachable again
+		require.Nil(t, n2.copier.Progress())
 		b.down["n3"] = true
 		require.Empty(t, b.status().Of(health.Unavailable))
 	})
@@ -83,12 +83,12 @@ func TestASourceThatHasNotAnnouncedTheEndOfAnEpochDoesNotCount(t *testing.T) {
 		require.Zero(t, b.tolerance())
 		b.writeMinute(inClosedWindow().Add(time.Minute), "n1", "n2")
 		b.announced = nil
-		b.backfill()
+		b.copyEpochs()
 		require.Equal(t, b.samples(b.nodes[2]), b.samples(b.nodes[1]))
 	})
 }
 
-// No node replaces n3, so the remaining replicas backfill from each other.
+// No node replaces n3, so the remaining replicas copy from each other.
 func TestAReplicaThatIsATargetWaitsForItsOwnAppends(t *testing.T) {
 	onCopies(t, func(t *testing.T, b *testCluster) {
 		b.writeMinute(inClosedWindow(), "n1")
@@ -99,7 +99,7 @@ func TestAReplicaThatIsATargetWaitsForItsOwnAppends(t *testing.T) {
 		b.assign()
 		require.ErrorIs(t, b.pass(b.nodes[0]), errTooFewReplicas)
 		b.announced = nil
-		b.backfill()
+		b.copyEpochs()
 		require.Len(t, b.samples(b.nodes[0]), series)
 		require.EqualValues(t, series*60, b.storedSamples(b.nodes[0]))
 		require.Zero(t, b.storedSamples(b.nodes[1]), "n2 lacked nothing")
@@ -120,7 +120,7 @@ func TestTargetsSalvageAnAcceptedLoss(t *testing.T) {
 		require.Greater(t, lost[0].Period.End, time.Now().UnixMilli())
 
 		b.acceptLoss()
-		b.backfill()
+		b.copyEpochs()
 		b.requireNoProblem()
 		b.join("n4")
 		b.remove(b.nodes[0]) // remove the last original replica
@@ -140,17 +140,17 @@ func TestABackfillContinuesAfterAKill(t *testing.T) {
 		ctx, kill := context.WithCancel(t.Context())
 		defer kill()
 		n2 := b.nodes[1]
-		n2.backfiller.cfg.Data = afterBlocks{n2.DB, func() {
+		n2.copier.cfg.Data = afterBlocks{n2.DB, func() {
 			if len(b.blocks(n2)) == 2 {
 				kill()
 			}
 		}}
-		require.ErrorIs(t, n2.backfiller.pass(ctx, b.State(), n2.healer.assigned(b.State())), context.Canceled)
+		require.ErrorIs(t, n2.copier.pass(ctx, b.State(), n2.healer.assigned(b.State())), context.Canceled)
 		n2 = b.reopen(1, nil)
-		left := n2.backfiller.missingWindows(n2.healer.assigned(b.State()), n2.backfiller.oldestSample(b.State()))
+		left := n2.copier.missingWindows(n2.healer.assigned(b.State()), n2.copier.oldestSample(b.State()))
 		require.Equal(t, inClosedWindow().Add(-time.Minute).UnixMilli(), left[0].Begin)
 		require.Zero(t, b.tolerance())
-		b.backfill()
+		b.copyEpochs()
 		b.requireRestored(120)
 		require.EqualValues(t, series*120, b.storedSamples(n2))
 	})
@@ -185,11 +185,11 @@ func TestATargetWithoutItsWatermarksClaimsNothing(t *testing.T) {
 			onCopies(t, func(t *testing.T, b *testCluster) {
 				b.writeMinute(inClosedWindow())
 				b.loseDisk(1, time.Now())
-				b.backfill()
+				b.copyEpochs()
 				n2 := b.reopen(1, func() { require.NoError(t, spoil(b.nodes[1].marks.file)) })
 				require.Empty(t, n2.marks.Answer(b.key))
 				require.NotEmpty(t, b.status().Of(health.Repairing))
-				b.backfill()
+				b.copyEpochs()
 				b.requireRestored(60)
 				require.EqualValues(t, series*60, b.storedSamples(n2))
 			})
@@ -203,15 +203,15 @@ func TestTooLittleDiskSpacePausesTheBackfill(t *testing.T) {
 		b.loseDisk(1, time.Now())
 		b.assign()
 		n2, free := b.nodes[1], int64(1<<30)
-		n2.backfiller.checkSpace = func() error { return checkReserve(free, 10<<30, nil) }
-		n2.backfiller.round(t.Context())
+		n2.copier.checkSpace = func() error { return checkReserve(free, 10<<30, nil) }
+		n2.copier.round(t.Context())
 		require.Empty(t, b.samples(n2))
-		require.Contains(t, n2.backfiller.Progress().GetHeldUpBy(), "low disk space: 1024 MiB free, more than 1535 MiB required")
+		require.Contains(t, n2.copier.Progress().GetHeldUpBy(), "low disk space: 1024 MiB free, more than 1535 MiB required")
 		require.Zero(t, b.tolerance())
 		free *= 2
 		time.Sleep(maxBackoff)
-		n2.backfiller.round(t.Context())
-		require.Nil(t, n2.backfiller.Progress())
+		n2.copier.round(t.Context())
+		require.Nil(t, n2.copier.Progress())
 		require.Len(t, b.samples(n2), series)
 	})
 }
@@ -225,7 +225,7 @@ func TestTheCheckOfWindowsLeavesAnEpochToItsTargets(t *testing.T) {
 			b.write(i, lostAt.Add(-time.Hour), 3000)
 		}
 		b.loseDisk(1, lostAt)
-		b.backfill()
+		b.copyEpochs()
 		stored := b.storedSamples(b.nodes[1])
 		for range 4 { // each checkWindows call compares one block time range
 			for _, p := range b.nodes {

@@ -23,18 +23,18 @@ func TestAWokenBackfillerDoesNotWaitForItsInterval(t *testing.T) {
 		b.loseDisk(1, time.Now())
 		b.assign()
 		n2 := b.nodes[1]
-		n2.backfiller.cfg.Every = 24 * time.Hour
+		n2.copier.cfg.Every = 24 * time.Hour
 		ctx, stop := context.WithCancel(t.Context())
 		var running sync.WaitGroup
-		running.Go(func() { _ = n2.backfiller.Run(ctx) })
+		running.Go(func() { _ = n2.copier.Run(ctx) })
 		defer running.Wait()
 		defer stop()
-		n2.backfiller.Wake()
+		n2.copier.Wake()
 		testkit.Until(t, "n2 counts as a copy", func() bool { return b.tolerance() == 1 })
 	})
 }
 
-// n2 receives a second backfill assignment after it has fetched the newer of two windows.
+// n2 receives a second copy assignment after it has fetched the newer of two windows.
 func TestANewAssignmentJoinsTheRunningBackfill(t *testing.T) {
 	onCopies(t, func(t *testing.T, b *testCluster) {
 		b.writeMinute(inClosedWindow())
@@ -43,11 +43,11 @@ func TestANewAssignmentJoinsTheRunningBackfill(t *testing.T) {
 		n2, now := b.nodes[1], time.Now().UnixMilli()
 		half := coverage.NewPlanner(b.State(), now).Assign(b.State().Ring(state.DefaultRing))
 		half.Epochs = half.GetEpochs()[:len(half.GetEpochs())/2]
-		b.ApplyAt(now, &clusterpb.RaiseVersion{Version: uint32(state.Backfill)}, half)
-		n2.backfiller.cfg.Data = afterBlocks{n2.DB, b.assign}
+		b.ApplyAt(now, &clusterpb.RaiseVersion{Version: uint32(state.Copying)}, half)
+		n2.copier.cfg.Data = afterBlocks{n2.DB, b.assign}
 		require.NoError(t, b.pass(n2))
 		require.Len(t, n2.healer.assigned(b.State()), 2)
-		b.backfill()
+		b.copyEpochs()
 		b.requireRestored(120)
 		require.Len(t, b.blocks(n2), 3, "the older window is fetched once for both assignments")
 	})

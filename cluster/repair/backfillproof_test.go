@@ -23,13 +23,13 @@ func TestABlockDamagedDuringABackfillStaysAGap(t *testing.T) {
 		b.writeMinute(inClosedWindow(), "n3")
 		b.loseDisk(1, time.Now())
 		n2, damaged := b.nodes[1], false
-		n2.backfiller.cfg.Data = afterBlocks{n2.DB, func() {
+		n2.copier.cfg.Data = afterBlocks{n2.DB, func() {
 			if !damaged {
 				damaged = true
 				b.damage(n2)
 			}
 		}}
-		b.backfill()
+		b.copyEpochs()
 		require.True(t, damaged)
 		require.NotEmpty(t, b.status().Of(health.Repairing))
 		b.repair()
@@ -38,7 +38,7 @@ func TestABlockDamagedDuringABackfillStaysAGap(t *testing.T) {
 	})
 }
 
-// Initially n2 is the only store that has finished its backfill, and n3 missed the samples.
+// Initially n2 is the only store that has finished copying, and n3 missed the samples.
 func TestABackfilledBlockThatIsLostIsFetchedAgain(t *testing.T) {
 	for name, lose := range map[string]func(*testCluster){
 		"damaged": func(b *testCluster) { b.damage(b.nodes[1]) },
@@ -109,7 +109,7 @@ func TestATenantDeletedDuringABackfillKeepsItsGap(t *testing.T) {
 		require.ErrorIs(t, b.pass(n2), errTooFewReplicas)
 		require.True(t, deleted)
 		b.ApplyAt(time.Now().UnixMilli(), &clusterpb.UndeleteTenant{Id: "acme"})
-		b.backfill()
+		b.copyEpochs()
 		require.Len(t, b.samples(n2), series)
 	})
 }
@@ -194,16 +194,16 @@ func TestASourceThatHangsIsAskedOnceInAPass(t *testing.T) {
 			<-stream.Context().Done()
 			return stream.Context().Err()
 		}})
-		n2.backfiller.recvTimeout = 5 * time.Second
+		n2.copier.recvTimeout = 5 * time.Second
 		require.ErrorIs(t, b.pass(n2), errRecvTimeout)
 		require.EqualValues(t, 1, asked.Load())
 		require.Len(t, b.samples(n2), series)
 		b.serve(n1, b.server(n1))
-		b.backfill()
+		b.copyEpochs()
 	})
 }
 
-// The backfill of a lost store starts late. n1 and n3 lost a minute of samples several hours after
+// The copying for a lost store starts late. n1 and n3 lost a minute of samples several hours after
 // the end of that store's last epoch.
 func TestAnAcceptedLossNearAnEpochLeavesNoProblem(t *testing.T) {
 	onCopies(t, func(t *testing.T, b *testCluster) {

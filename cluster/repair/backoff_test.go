@@ -15,15 +15,15 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// A source that restarts or resets a connection between two heartbeats fails a backfill pass, and
+// A source that restarts or resets a connection between two heartbeats fails a copy pass, and
 // the cluster looks unchanged afterwards.
 func TestABackfillBacksOffOnlyAfterARepeatedFailure(t *testing.T) {
 	onCopies(t, func(t *testing.T, b *testCluster) {
 		b.writeMinute(inClosedWindow())
 		b.loseDisk(1, time.Now())
 		b.assign()
-		backfiller, dials := b.nodes[1].backfiller, atomic.Int64{}
-		backfiller.cfg.Dial = func(context.Context, string) (*grpc.ClientConn, error) {
+		copier, dials := b.nodes[1].copier, atomic.Int64{}
+		copier.cfg.Dial = func(context.Context, string) (*grpc.ClientConn, error) {
 			dials.Add(1)
 			time.Sleep(time.Second)
 			return nil, errors.New("connection reset")
@@ -31,7 +31,7 @@ func TestABackfillBacksOffOnlyAfterARepeatedFailure(t *testing.T) {
 		retries := func() bool {
 			before := dials.Load()
 			time.Sleep(time.Second)
-			backfiller.round(t.Context())
+			copier.round(t.Context())
 			return dials.Load() > before
 		}
 		require.True(t, retries())
@@ -55,9 +55,9 @@ func TestLiveWritesDoNotResetTheBackoffOfABackfill(t *testing.T) {
 					b.settle(time.Now().UnixMilli())
 				}
 				n2, passes := b.nodes[1], 0
-				n2.backfiller.cfg.Every, b.down["n3"] = every, true
+				n2.copier.cfg.Every, b.down["n3"] = every, true
 				for range rounds {
-					at, retryAt := time.Now(), n2.backfiller.retryAt
+					at, retryAt := time.Now(), n2.copier.retryAt
 					time.Sleep(every)
 					for i := range series {
 						b.write(i, at, 1, "n2", "n3")
@@ -65,15 +65,15 @@ func TestLiveWritesDoNotResetTheBackoffOfABackfill(t *testing.T) {
 							b.write(i, at, 1, "n1", "n3", "n4")
 						}
 					}
-					n2.backfiller.round(t.Context())
-					if n2.backfiller.retryAt != retryAt {
+					n2.copier.round(t.Context())
+					if n2.copier.retryAt != retryAt {
 						passes++
 					}
 					for i := 0; !moved && i < series; i++ {
 						b.write(i, at, 1, "n1", "n3")
 					}
 				}
-				require.NotNil(t, n2.backfiller.Progress())
+				require.NotNil(t, n2.copier.Progress())
 				require.LessOrEqual(t, passes, 10, "failed passes in %s, which left %d blocks", every*rounds, len(b.blocks(n2)))
 			})
 		})
@@ -87,9 +87,9 @@ func TestABackfillThatCompletesWindowsIsRetriedSoon(t *testing.T) {
 		b.writeMinute(inClosedWindow())
 		b.loseDisk(1, time.Now())
 		b.assign()
-		backfiller, restarting, resets := b.nodes[1].backfiller, true, 1
-		backfiller.cfg.Every = 5 * time.Second
-		backfiller.cfg.Dial = func(ctx context.Context, node string) (*grpc.ClientConn, error) {
+		copier, restarting, resets := b.nodes[1].copier, true, 1
+		copier.cfg.Every = 5 * time.Second
+		copier.cfg.Dial = func(ctx context.Context, node string) (*grpc.ClientConn, error) {
 			if node == "n3" && restarting {
 				return nil, errors.New("connection refused")
 			}
@@ -101,16 +101,16 @@ func TestABackfillThatCompletesWindowsIsRetriedSoon(t *testing.T) {
 			return b.dial(ctx, node)
 		}
 		left := func() int {
-			return len(backfiller.missingWindows(backfiller.assigned(b.State()), backfiller.oldestSample(b.State())))
+			return len(copier.missingWindows(copier.assigned(b.State()), copier.oldestSample(b.State())))
 		}
-		backfiller.round(t.Context())
+		copier.round(t.Context())
 		before := left()
 		restarting = false
 		time.Sleep(5 * time.Second)
-		backfiller.round(t.Context())
+		copier.round(t.Context())
 		require.Greater(t, before, 1)
 		require.Equal(t, 1, left())
-		require.LessOrEqual(t, time.Until(backfiller.retryAt), maxBackoff, "pause after completing %d of %d windows", before-1, before)
+		require.LessOrEqual(t, time.Until(copier.retryAt), maxBackoff, "pause after completing %d of %d windows", before-1, before)
 	})
 }
 

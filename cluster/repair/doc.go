@@ -27,12 +27,12 @@
 // coordinators keep a list until it is acknowledged.
 //
 // When a closed epoch has too few replicas, the leader assigns it targets: stores that must copy
-// it. The Backfiller of each target fetches the epoch in the same way (holders.go) and records its
+// it. The Copier of each target fetches the epoch in the same way (holders.go) and records its
 // progress as a watermark, the timestamp from which its copy is complete.
 //
-// A backfill follows a removal, a lost disk, a day-long outage, a period with too few nodes, a higher replication
+// Copying follows a removal, a lost disk, a day-long outage, a period with too few nodes, a higher replication
 // factor, a write quorum raised from one, or a recovery, but not a join or a rebalance. It copies the newest samples
-// first, and includes expired samples that are not in the bucket yet. Repairs, backfills and comparisons skip the
+// first, and includes expired samples that are not in the bucket yet. Repairs, copying and comparisons skip the
 // times of dropped blocks, except for samples that have not been in the bucket for an hour.
 //
 // A store that keeps missing writes fetches every two minutes. A drain or a removal waits up to a minute for the

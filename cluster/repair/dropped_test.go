@@ -71,7 +71,7 @@ func TestABackfillCopiesDroppedTimesOnlyIfTheyAwaitTheirUpload(t *testing.T) {
 			onVersion5(t, 3, 3, func(t *testing.T, b *testCluster) {
 				b.dropOnN3(3*time.Hour, c.discarded, &c.inBucket)
 				b.loseDisk(2, time.Now())
-				b.backfill()
+				b.copyEpochs()
 				require.Equal(t, c.copied, len(b.samples(b.nodes[2])) > 0)
 				require.Empty(t, b.status().Findings)
 			})

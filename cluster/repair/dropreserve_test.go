@@ -9,8 +9,8 @@ import (
 	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
-// A node whose uploaded blocks fill its disk drops blocks only until it has no shortage. If a backfill
-// needs more free space than that, the backfill and the removal that waits for it never end.
+// A node whose uploaded blocks fill its disk drops blocks only until it has no shortage. If copying
+// needs more free space than that, the copying and the removal that waits for it never end.
 func TestANodeDropsUploadedBlocksUntilItHasSpaceForABackfill(t *testing.T) {
 	const size, step = 100 << 30, 64 << 20
 	free := int64(0)
@@ -21,7 +21,7 @@ func TestANodeDropsUploadedBlocksUntilItHasSpaceForABackfill(t *testing.T) {
 		}
 	}
 	drop()
-	require.ErrorIs(t, checkReserve(free, size, db.Space().KeepFree), errLowDiskSpace, "without a backfill, the node drops no more than it must")
+	require.ErrorIs(t, checkReserve(free, size, db.Space().KeepFree), errLowDiskSpace, "without copying, the node drops no more than it must")
 	drop()
 	require.NoError(t, checkReserve(free, size, db.Space().KeepFree))
 }

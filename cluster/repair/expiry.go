@@ -14,7 +14,7 @@ import (
 )
 
 // holdExpiry wraps Config.EarliestTime, the clock that decides which samples have expired, so that
-// it does not advance past health.ExpiryTime. Samples are then repaired and backfilled until they
+// it does not advance past health.ExpiryTime. Samples are then repaired and copied until they
 // are in the bucket, even after their retention has passed.
 //
 // Only a current report shows that a member has no such samples. The clock therefore stops at a silent

@@ -27,13 +27,13 @@ func TestExpiredSamplesThatTheBucketLacksSurviveThreeLostDisks(t *testing.T) {
 		b.expireUnshipped()
 		for i := range 3 {
 			b.loseDisk(i, time.Now())
-			b.backfill()
+			b.copyEpochs()
 			b.requireRestored(60)
 		}
 	})
 }
 
-// The backfill is delayed until all samples of the lost disk are past their retention.
+// The copying is delayed until all samples of the lost disk are past their retention.
 func TestExpiredSamplesLackACopyUntilTheBucketHasThem(t *testing.T) {
 	onVersion5(t, 3, 3, func(t *testing.T, b *testCluster) {
 		b.expireUnshipped()

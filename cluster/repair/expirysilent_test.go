@@ -45,8 +45,8 @@ func TestExpiredSamplesAreCopiedOnceTheirSourcesReturn(t *testing.T) {
 						return all
 					}
 					n3.healer = New(cfg)
-					n3.backfiller = NewBackfiller(n3.healer)
-					n3.backfiller.checkSpace = nil
+					n3.copier = NewCopier(n3.healer)
+					n3.copier.checkSpace = nil
 					for _, away = range []bool{true, false} {
 						b.down["n1"], b.down["n2"] = away, away
 						clear(n3.healer.gapAttempts)

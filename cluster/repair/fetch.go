@@ -34,10 +34,10 @@ type windowFetch struct {
 	// timedOut holds the members that timed out and are not contacted again. The skipped map holds
 	// the tenants that were deleted during the fetch. Both maps are shared by the fetches of all
 	// time windows of one repair.
-	timedOut    map[string]bool
-	skipped     map[tsdb.Key]bool
-	errs        []error
-	forBackfill bool
+	timedOut   map[string]bool
+	skipped    map[tsdb.Key]bool
+	errs       []error
+	forCopying bool
 }
 
 // fetchAll fetches the missing samples of the given minutes, which must be in ascending order, from

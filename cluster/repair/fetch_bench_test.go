@@ -51,7 +51,7 @@ func BenchmarkBackfill(b *testing.B) {
 			for b.Loop() {
 				c.nodes[1] = c.open("n2", b.TempDir())
 				window := ring.Period{Begin: mint, End: mint + part.minutes*60_000 - 1}
-				faults, err := c.nodes[1].backfiller.fetchFromHolders(b.Context(), c.State(), window, map[string]bool{}, func(_ tsdb.Key, s *ring.Span) []ring.Period {
+				faults, err := c.nodes[1].copier.fetchFromHolders(b.Context(), c.State(), window, map[string]bool{}, func(_ tsdb.Key, s *ring.Span) []ring.Period {
 					if s.Assigned(c.nodes[1].Store) == 0 {
 						return nil
 					}

@@ -8,12 +8,12 @@ import (
 )
 
 // fetcher compares this store with others and fetches the samples that it lacks. The Healer and the
-// Backfiller each have one, with its own progress.
+// Copier each have one, with its own progress.
 type fetcher struct {
 	cfg      Config
 	progress progress
 	metrics  *metrics
-	// pollAgain schedules another poll on conflicting values. It is nil for a backfill, which fails instead.
+	// pollAgain schedules another poll on conflicting values. It is nil for copying, which fails instead.
 	pollAgain func(tenant string, minutes []int64, written ring.Period)
 	// recvTimeout is how long to wait for a member's next stream message. Default
 	// defaultRecvTimeout.

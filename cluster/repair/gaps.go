@@ -36,13 +36,13 @@ type gapAttempt struct {
 	retryAt      time.Time // end of the backoff
 	failed       bool      // whether a replica returned an error or went out of contact
 	failures     int       // number of failed attempts
-	// added and backfills record the situation at the start of the attempt, to detect changes.
-	// added is the store's counter of recorded losses (Gaps.Added). The backfills field encodes
-	// this store's backfill assignments and the data losses that an operator has accepted.
-	added     uint64
-	backfills string
+	// added and assignments record the situation at the start of the attempt, to detect changes.
+	// added is the store's counter of recorded losses (Gaps.Added). The assignments field encodes
+	// this store's copy assignments and the data losses that an operator has accepted.
+	added       uint64
+	assignments string
 	// refetchIncomplete is set if some lost samples could not be fetched again in an epoch that
-	// this store is assigned to backfill.
+	// this store is assigned to copy.
 	refetchIncomplete bool
 }
 
@@ -54,7 +54,7 @@ func (c gapAttempt) backOff(now time.Time, every time.Duration) gapAttempt {
 		c.failures++
 		pause = min(pause, every<<min(c.failures, 16))
 	}
-	return gapAttempt{peers: c.peers, backfills: c.backfills, retryAt: now.Add(pause), failures: c.failures}
+	return gapAttempt{peers: c.peers, assignments: c.assignments, retryAt: now.Add(pause), failures: c.failures}
 }
 
 // fillGaps fetches the samples that this store has lost, and removes the record of each lost time
@@ -67,17 +67,17 @@ func (h *Healer) fillGaps(ctx context.Context) error {
 	if gaps = slices.DeleteFunc(gaps, func(g tsdb.Gap) bool { return g.Fetched }); len(gaps) == 0 {
 		return nil
 	}
-	peers, backfills := h.peers(st), fmt.Sprint(h.assigned(st), st.Cluster().GetAcceptedLosses())
+	peers, assignments := h.peers(st), fmt.Sprint(h.assigned(st), st.Cluster().GetAcceptedLosses())
 	for _, g := range gaps {
 		attempt, filled := h.gapAttempts[g], tsdb.Gap{Maxt: g.Maxt}
-		if slices.ContainsFunc(peers, func(p peer) bool { return !slices.Contains(attempt.peers, p) }) || invalidatesBackfill(g) && backfills != attempt.backfills {
+		if slices.ContainsFunc(peers, func(p peer) bool { return !slices.Contains(attempt.peers, p) }) || invalidatesCopying(g) && assignments != attempt.assignments {
 			attempt = gapAttempt{}
 		}
 		if now.Before(attempt.retryAt) {
 			continue
 		}
 		if attempt.parts == 0 {
-			attempt.peers, attempt.backfills, attempt.added = peers, backfills, added
+			attempt.peers, attempt.assignments, attempt.added = peers, assignments, added
 		} else {
 			filled.Maxt = attempt.comparedFrom - 1
 		}
@@ -98,20 +98,20 @@ func (h *Healer) fillGaps(ctx context.Context) error {
 	return nil
 }
 
-// invalidatesBackfill reports whether a loss of samples in g means that this store's backfilled
-// data no longer counts as a complete copy. A loss in a power failure does not, because a backfill
+// invalidatesCopying reports whether a loss of samples in g means that this store's copied
+// data no longer counts as a complete copy. A loss in a power failure does not, because copying
 // syncs the disk before it saves a watermark.
-func invalidatesBackfill(g tsdb.Gap) bool { return !g.PowerCut && !g.Refetched }
+func invalidatesCopying(g tsdb.Gap) bool { return !g.PowerCut && !g.Refetched }
 
-// markRefetched lets this store's backfilled data count as a complete copy again, even though the time
+// markRefetched lets this store's copied data count as a complete copy again, even though the time
 // range g stays recorded as lost. It does so only if all of g was fetched again in the epochs that the
-// store is assigned to backfill.
+// store is assigned to copy.
 func (h *Healer) markRefetched(st *state.State, g tsdb.Gap, attempt gapAttempt) error {
-	if !invalidatesBackfill(g) || attempt.refetchIncomplete || !st.Supports(state.Backfill) {
+	if !invalidatesCopying(g) || attempt.refetchIncomplete || !st.Supports(state.Copying) {
 		return nil
 	}
 	for revision := range h.cfg.Watermarks.all() {
-		if revision > st.Revision() { // the local control state does not have this backfill assignment yet, so its epochs were not fetched
+		if revision > st.Revision() { // the local control state does not have this copy assignment yet, so its epochs were not fetched
 			return nil
 		}
 	}
@@ -199,7 +199,7 @@ func (h *Healer) fillPart(ctx context.Context, st *state.State, lost tsdb.Gap, a
 	}
 	for k, all := range faults {
 		if slices.ContainsFunc(all, func(f fault) bool { return f.revision != 0 && f.verdict >= coverage.Unavailable }) {
-			remaining[k], attempt.refetchIncomplete = []tsdb.Gap{lost}, true // keep the loss on record, or the store's backfilled data would wrongly count as complete again
+			remaining[k], attempt.refetchIncomplete = []tsdb.Gap{lost}, true // keep the loss on record, or the store's copied data would wrongly count as complete again
 		}
 	}
 	if len(remaining) > 0 && !anyClosed {
@@ -212,7 +212,7 @@ func (h *Healer) fillPart(ctx context.Context, st *state.State, lost tsdb.Gap, a
 }
 
 // refetchTargeted fetches this store's lost samples again in those of its epochs that any store,
-// including this one, is assigned to backfill. It returns, by tenant, the time ranges that remain
+// including this one, is assigned to copy. It returns, by tenant, the time ranges that remain
 // incomplete, and whether a request to another store failed.
 func (h *Healer) refetchTargeted(ctx context.Context, st *state.State, lost tsdb.Gap, tenants map[string]bool) (byTenant map[tsdb.Key][]fault, failed bool, err error) {
 	self, times, byTenant := h.self(st), st.Reach()(ring.Period{Begin: lost.Mint, End: lost.Maxt}), map[tsdb.Key][]fault{}
@@ -231,7 +231,7 @@ func (h *Healer) refetchTargeted(ctx context.Context, st *state.State, lost tsdb
 		failed = failed || cause != nil
 		for _, f := range faults {
 			if !slices.ContainsFunc(h.cfg.Data.Gaps().Of(f.key), func(g tsdb.Gap) bool {
-				return invalidatesBackfill(g) && g.Mint <= lost.Maxt && lost.Mint <= g.Maxt
+				return invalidatesCopying(g) && g.Mint <= lost.Maxt && lost.Mint <= g.Maxt
 			}) {
 				f.revision = 0
 			}
@@ -304,8 +304,8 @@ func copiesOf(s ring.Store, k tsdb.Key, compared []comparedStores) (copies []cov
 
 // missingOf returns the parts of a lost time range in which a tenant may still be missing samples in
 // some slots, after the comparison with the other replicas. The faults argument lists the tenant's
-// ranges that refetchTargeted could not fetch completely from backfilled epochs. It is needed because
-// a backfilled copy can prove a range complete when the original replicas cannot.
+// ranges that refetchTargeted could not fetch completely from copied epochs. It is needed because
+// a target's copy can prove a range complete when the original replicas cannot.
 func (h *Healer) missingOf(st *state.State, on placement, k tsdb.Key, own coverage.Gap, compared []comparedStores, faults []fault) (missing []tsdb.Gap) {
 	self := h.self(st)
 	known := map[ring.Store][]coverage.Copy{self: {{Node: self, Gaps: []coverage.Gap{own}}}}
@@ -338,7 +338,7 @@ func (h *Healer) missingOf(st *state.State, on placement, k tsdb.Key, own covera
 }
 
 // targetedVerdict returns the worst verdict among the incomplete time ranges (faults) of a span, which
-// is a set of slots that share an epoch. It returns Unavailable if no store is assigned to backfill
+// is a set of slots that share an epoch. It returns Unavailable if no store is assigned to copy
 // the span.
 func targetedVerdict(s *ring.Span, faults []fault) (worst coverage.Verdict) {
 	if len(s.Targets) == 0 {

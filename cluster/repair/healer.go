@@ -33,7 +33,7 @@ type Config struct {
 	// Dial connects to a member's cluster port.
 	Dial func(ctx context.Context, node string) (*grpc.ClientConn, error)
 	Data Data
-	// Watermarks records how far this store has copied the epochs that it is assigned to backfill.
+	// Watermarks records how far this store has copied the epochs that it is assigned to copy.
 	Watermarks *Watermarks
 	// Missed tracks the samples that did not reach a replica in writes coordinated by this node.
 	Missed Misses
@@ -55,7 +55,7 @@ type Config struct {
 	// samples. Missed writes are repaired in batches because the cost of a fetch depends on the
 	// number of series, not samples. Default 30s.
 	Settle time.Duration
-	// KeepFree asks the storage to free the given disk space, in bytes, for which a backfill waits. It
+	// KeepFree asks the storage to free the given disk space, in bytes, for which copying waits. It
 	// may be nil.
 	KeepFree func(bytes int64)
 	Log      *slog.Logger

@@ -27,7 +27,7 @@ type fault struct {
 	key   tsdb.Key
 	table *ring.Table // the tenant's slots, to which the slot numbers in span refer
 	span  *ring.Span
-	// revision identifies the backfill assignment under which this store copies the
+	// revision identifies the copy assignment under which this store copies the
 	// slots. It is 0 if the store is only one of their original replicas.
 	revision uint64
 	period   ring.Period
@@ -36,7 +36,7 @@ type fault struct {
 	silent []string
 }
 
-// holderFetch copies one time window of the epochs that are being backfilled, from the other stores
+// holderFetch copies one time window of the epochs that are being copied, from the other stores
 // that have their samples. It fetches from one store at a time, and stops once the stores fetched from
 // would be enough to give a query a complete result.
 type holderFetch struct {
@@ -48,7 +48,7 @@ type holderFetch struct {
 	sources []peer
 	strays  []stray
 	// announced holds the nodes whose heartbeats had confirmed, when the fetch started, that they
-	// no longer write to the epochs being backfilled. Closing an epoch is not enough: until a replica has
+	// no longer write to the epochs being copied. Closing an epoch is not enough: until a replica has
 	// confirmed this, it may still store an acknowledged sample.
 	announced map[string]bool
 	// copies holds, by source store and tenant, the source's own report of how complete its data
@@ -57,7 +57,7 @@ type holderFetch struct {
 	copies map[peer]map[tsdb.Key]coverage.Copy
 }
 
-// disputedWindows is the number of recent windows that a backfill compares with every holder, not just a
+// disputedWindows is the number of recent windows that a target compares with every holder, not just a
 // read quorum. A holder may still have a refused value there, which must be outvoted before a voter leaves.
 const disputedWindows = 12
 
@@ -67,7 +67,7 @@ const disputedWindows = 12
 // node that times out.
 func (h *fetcher) fetchFromHolders(ctx context.Context, st *state.State, window ring.Period, timedOut map[string]bool, wanted func(tsdb.Key, *ring.Span) []ring.Period) (faults []fault, failed error) {
 	f := &holderFetch{
-		windowFetch: &windowFetch{fetcher: h, st: st, minutes: diff.NewMinutes(minutesBetween(window.Begin, window.End)), timedOut: timedOut, forBackfill: true},
+		windowFetch: &windowFetch{fetcher: h, st: st, minutes: diff.NewMinutes(minutesBetween(window.Begin, window.End)), timedOut: timedOut, forCopying: true},
 		self:        h.self(st), wanted: wanted, sources: h.sourcesOf(st, window), copies: map[peer]map[tsdb.Key]coverage.Copy{},
 	}
 	f.announced, f.strays = announcedNodes(st, h.cfg.Health()), straysOf(st, f.self, window)
@@ -94,7 +94,7 @@ func (h *fetcher) fetchFromHolders(ctx context.Context, st *state.State, window 
 }
 
 // announcedNodes maps each node to whether its heartbeat confirms that it has stopped writing to
-// every epoch that is assigned for backfill.
+// every epoch that is assigned to targets.
 func announcedNodes(st *state.State, healths []*clusterpb.Health) map[string]bool {
 	closed, nodes := uint64(0), map[string]bool{}
 	for _, r := range st.AllRings() {
@@ -134,7 +134,7 @@ func (f *holderFetch) findFaults(tenants []*clusterpb.Tenant) (incomplete []*clu
 			}
 			return known[s]
 		}}
-		view.Skip = func(s *ring.Span) bool { return len(f.wanted(key, s)) == 0 } // skip the slots and epochs that other stores backfill, which are the majority
+		view.Skip = func(s *ring.Span) bool { return len(f.wanted(key, s)) == 0 } // skip the slots and epochs that other stores copy, which are the majority
 		sources := coverage.UnexpiredSources(f.st, t, periodOf(f.minutes), now, expiry)
 		faults = append(faults, f.strayFaults(t, sources, view)...)
 		for _, source := range sources {

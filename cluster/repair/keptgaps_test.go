@@ -68,8 +68,8 @@ func TestAKeptStoreIsBackfilledUploadedAndRemoved(t *testing.T) {
 		n4.unshipped = true
 		require.True(t, b.keeps(n4), "before the upgrade")
 		b.assign()
-		require.True(t, b.keeps(n4), "before the backfill")
-		b.backfill()
+		require.True(t, b.keeps(n4), "before the copying")
+		b.copyEpochs()
 		require.False(t, b.keeps(n4))
 		b.requireRestored(60)
 		require.Len(t, n4.kept.FoldersToShip(), 1)
@@ -108,7 +108,7 @@ func TestAnIncompleteKeptCopyDoesNotReplaceTheWhole(t *testing.T) {
 				n4 := b.nodes[2]
 				require.True(t, b.keeps(n4))
 				b.down["n4"] = false
-				b.backfill()
+				b.copyEpochs()
 				require.False(t, b.keeps(n1) || b.keeps(n4))
 				b.requireRestored(60)
 			})
@@ -116,7 +116,7 @@ func TestAnIncompleteKeptCopyDoesNotReplaceTheWhole(t *testing.T) {
 	}
 }
 
-// n4 keeps the only copy of a removed node's store, and is also assigned to backfill from it. n4's
+// n4 keeps the only copy of a removed node's store, and is also assigned to copy from it. n4's
 // own removal starts before it has copied anything.
 func TestACustodianThatIsATargetCanBeRemoved(t *testing.T) {
 	testkit.Long(t)
@@ -129,10 +129,10 @@ func TestACustodianThatIsATargetCanBeRemoved(t *testing.T) {
 		require.NotEmpty(t, n4.healer.assigned(b.State()))
 		b.beginRemoval(n4)
 		require.True(t, b.keeps(n4))
-		b.backfill()
+		b.copyEpochs()
 		require.False(t, b.keeps(n4))
 		b.ApplyAt(time.Now().UnixMilli(), &clusterpb.EmptyStore{Store: uint32(n4.Store)})
-		b.backfill()
+		b.copyEpochs()
 		b.drop(n4)
 		b.requireRestored(60)
 	})
@@ -156,7 +156,7 @@ func TestAnUnfinishedRebuildIsNotGivenUpIfItIsTheLastCopy(t *testing.T) {
 		require.True(t, b.keeps(n2))
 		b.acceptLoss()
 		require.True(t, b.keeps(n2))
-		b.backfill()
+		b.copyEpochs()
 		require.False(t, b.keeps(n2))
 		b.requireCopies(series, 60)
 		b.requireNoProblem()
@@ -188,7 +188,7 @@ func TestAStoreThatANodeKeepsCountsForItsOwnGaps(t *testing.T) {
 	}
 }
 
-// n3 left before it had refetched its lost samples, and n4 keeps its blocks. Until the backfill
+// n3 left before it had refetched its lost samples, and n4 keeps its blocks. Until the copying
 // finishes, query results for that time are incomplete if n1 or n2 stops.
 func TestWhatANodeLackedWhenItLeftIsFetchedOrCounts(t *testing.T) {
 	onCopies(t, func(t *testing.T, b *testCluster) {
@@ -196,14 +196,14 @@ func TestWhatANodeLackedWhenItLeftIsFetchedOrCounts(t *testing.T) {
 		b.writeMinute(from, "n3")
 		b.replaceN3(3, tsdb.Gap{Mint: from.UnixMilli(), Maxt: from.Add(time.Minute).UnixMilli(), PowerCut: true})
 		require.Zero(t, b.tolerance())
-		b.backfill()
+		b.copyEpochs()
 		require.False(t, b.keeps(b.nodes[2]))
 		b.requireRestored(60)
 		require.Equal(t, 1, b.tolerance())
 	})
 }
 
-// A disk was lost. All windows are backfilled except the newest, for which n3 does not respond yet.
+// A disk was lost. All windows are copied except the newest, for which n3 does not respond yet.
 // Query results for that window are incomplete if n1 or n3 stops.
 func TestAWindowThatIsNotBackfilledCountsForTheFailureTolerance(t *testing.T) {
 	onCopies(t, func(t *testing.T, b *testCluster) {
@@ -222,7 +222,7 @@ func TestAWindowThatIsNotBackfilledCountsForTheFailureTolerance(t *testing.T) {
 		require.ErrorIs(t, b.pass(b.nodes[1]), errTooFewReplicas)
 		require.Zero(t, b.tolerance())
 		starts = false
-		b.backfill()
+		b.copyEpochs()
 		require.Equal(t, 1, b.tolerance())
 	})
 }

@@ -23,7 +23,7 @@ func (s beforeDigest) Send(d *peerpb.TenantDigest) error {
 	return s.ServerStreamingServer.Send(d)
 }
 
-// n3 has a recorded loss of samples, but its backfilled data counts as complete because it has fetched
+// n3 has a recorded loss of samples, but its copied data counts as complete because it has fetched
 // that time range again. n3 then loses a block in that range, between the moment when the store that
 // replaces n3 compares the block and the moment when that store fetches it.
 func TestALossInsideAnOlderGapOfASourceEndsAFetch(t *testing.T) {

@@ -37,7 +37,7 @@ func TestRepairAndBackfillWorkOnDifferentlyMergedBlocks(t *testing.T) {
 
 		merge(1, 1)
 		b.loseDisk(2, time.Now())
-		b.backfill()
+		b.copyEpochs()
 		b.requireRestored(windows * 60)
 	})
 }

@@ -12,11 +12,11 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// progress tracks the progress of a repair or backfill for status reports.
+// progress tracks the progress of a repair or copying for status reports.
 type progress struct {
 	mu     sync.Mutex
 	report *clusterpb.Repair // nil if no samples are missing
-	start  time.Time         // when the current repair or backfill started, for the time estimate
+	start  time.Time         // when the current repair or copying started, for the time estimate
 }
 
 // Progress returns the progress of this store's repair, or nil if no samples are missing.
@@ -88,7 +88,7 @@ func newMetrics(reg prometheus.Registerer, p *progress) *metrics {
 			Name: "muster_repair_samples_total", Help: "Samples that this node missed and fetched from other replicas.",
 		}),
 		failures: auto.NewCounter(prometheus.CounterOpts{
-			Name: "muster_repair_failures_total", Help: "Repair and backfill attempts that could not fetch all missing samples and had to be retried.",
+			Name: "muster_repair_failures_total", Help: "Repair and copying attempts that could not fetch all missing samples and had to be retried.",
 		}),
 	}
 }

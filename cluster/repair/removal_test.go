@@ -20,7 +20,7 @@ func onVersion5(t *testing.T, nodes int, rf uint32, f func(t *testing.T, b *test
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newTestClusterWithRF(t, nodes, rf)
-		b.backfill()
+		b.copyEpochs()
 		f(t, b)
 	})
 }
@@ -71,7 +71,7 @@ func TestARemovalKeepsTheSamplesOfShardsThatARecoveryHasLost(t *testing.T) {
 func removeAfterLostShards(t *testing.T, version uint32) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newTestClusterWithRF(t, 3, 1, func(c *clusterpb.InitCluster) { c.ClusterVersion, c.AutoShards = version, true })
-		b.backfill()
+		b.copyEpochs()
 		from, other := inClosedWindow(), b.nodes[2]
 		if b.Replicas(b.key, labels.EmptyLabels())[0] == other.Store {
 			other = b.nodes[1]
@@ -119,7 +119,7 @@ func (b *testCluster) stillNeeded(p *testNode) []string {
 	return health.StillNeeded(b.State(), p.Store, b.reports(), time.Now().UnixMilli())
 }
 
-// n2 is assigned to backfill n3's data, and is removed with --bucket-is-enough before it has copied
+// n2 is assigned to copy n3's data, and is removed with --bucket-is-enough before it has copied
 // anything.
 func TestATargetThatLeavesWithoutABackfillIsReplaced(t *testing.T) {
 	onVersion5(t, 3, 1, func(t *testing.T, b *testCluster) {
@@ -137,7 +137,7 @@ func TestATargetThatLeavesWithoutABackfillIsReplaced(t *testing.T) {
 	})
 }
 
-// n4 is assigned to backfill n3's data. n4's own removal starts before it has copied anything.
+// n4 is assigned to copy n3's data. n4's own removal starts before it has copied anything.
 func TestARemovalWaitsForATargetThatIsBeingRemoved(t *testing.T) {
 	onVersion5(t, 3, 3, func(t *testing.T, b *testCluster) {
 		b.writeMinute(inClosedWindow())
@@ -147,7 +147,7 @@ func TestARemovalWaitsForATargetThatIsBeingRemoved(t *testing.T) {
 		b.assign()
 		b.join("n5")
 		b.beginRemoval(n4) // n4 cannot reach the bucket, so its removal does not finish
-		b.backfill()
+		b.copyEpochs()
 		if len(b.stillNeeded(n3)) > 0 {
 			return
 		}
@@ -157,7 +157,7 @@ func TestARemovalWaitsForATargetThatIsBeingRemoved(t *testing.T) {
 	})
 }
 
-// A backup of n3 was made file by file during a backfill, and backfill.json was copied last. The
+// A backup of n3 was made file by file during copying, and backfill.json was copied last. The
 // restored node reports the time since the backup as incomplete.
 func TestATargetRestoredFromARunningCopyClaimsNothing(t *testing.T) {
 	onVersion5(t, 2, 2, func(t *testing.T, b *testCluster) {
@@ -168,7 +168,7 @@ func TestATargetRestoredFromARunningCopyClaimsNothing(t *testing.T) {
 		b.settle(time.Now().UnixMilli())
 		backup, dir := filepath.Join(t.TempDir(), "backup"), b.nodes[2].dir
 		b.reopen(2, func() { require.NoError(t, os.CopyFS(backup, os.DirFS(dir))) })
-		b.backfill()
+		b.copyEpochs()
 		require.Len(t, b.samples(b.nodes[2]), series)
 		n3 := b.reopen(2, func() {
 			require.NoError(t, os.Rename(filepath.Join(dir, "backfill.json"), filepath.Join(backup, "backfill.json")))

@@ -99,7 +99,7 @@ func (s *Server) WithBucket(shippedTo read.ShippedTo) *Server {
 }
 
 // withholds reports whether this node's samples in the given minutes must be left out of its digests,
-// so that no repair or backfill fetches them. That is the case once any node has dropped these
+// so that no repair or copying fetches them. That is the case once any node has dropped these
 // minutes for disk space, because copies would fill its disk again. Samples that still await their
 // upload, such as late samples, are repaired as usual.
 func (s *Server) withholds(key tsdb.Key, in diff.Minutes) bool {

@@ -81,7 +81,7 @@ func TestALostStoreIsBackfilledAfterAPowerCutOfAll(t *testing.T) {
 			require.Empty(t, p.healer.Gaps())
 		}
 		b.loseDisk(2, time.Now())
-		b.backfill()
+		b.copyEpochs()
 		b.requireRestored(60)
 		for _, w := range b.nodes[2].marks.Answer(b.key) {
 			require.NotEmpty(t, w.GetGaps(), "answers must still carry the warning")

@@ -35,7 +35,7 @@ func TestSamplesWrittenWhileSlotsWereShortGetAThirdCopy(t *testing.T) {
 				}
 				b.settle(at.Add(after + 5*time.Minute).UnixMilli())
 
-				b.backfill()
+				b.copyEpochs()
 				b.requireRestored(60)
 			})
 		})

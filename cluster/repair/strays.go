@@ -12,7 +12,7 @@ import (
 
 // A store may hold samples that belong to no recorded epoch, because the clock was ahead when the
 // store was given a slot, or because a cluster recovery lost the epoch. Queries still find these
-// stray samples, since they read that store. Before the store is removed, the stores that backfill
+// stray samples, since they read that store. Before the store is removed, the stores that copy
 // its data therefore also fetch their slots for the time before the epoch, and all slots for the
 // time affected by a recovery.
 
@@ -21,7 +21,7 @@ import (
 type stray struct {
 	ring  *state.Ring
 	store ring.Store
-	// all describes the slots as a synthetic epoch, so that they can be backfilled like a real
+	// all describes the slots as a synthetic epoch, so that they can be copied like a real
 	// one. The uncovered field is a subset of it: it omits the slots for which the store to be deleted
 	// already has a real epoch that covers the time range.
 	all, uncovered *ring.Span
@@ -33,12 +33,12 @@ func isDeparting(st *state.State, s ring.Store) bool {
 }
 
 // straysOf returns the slots in which stores that are about to be deleted may hold samples that belong
-// to no recorded epoch. The store given as self must backfill these slots too, for the given time
+// to no recorded epoch. The store given as self must copy these slots too, for the given time
 // window.
 func straysOf(st *state.State, self ring.Store, window ring.Period) (strays []stray) {
 	reach, recovered := st.Reach(), coverage.IsRecovered(st, window)
 	for _, r := range st.AllRings() {
-		slots := map[ring.Target]map[int]bool{} // slots to fetch, keyed by departing store and backfill assignment
+		slots := map[ring.Target]map[int]bool{} // slots to fetch, keyed by departing store and copy assignment
 		for s := range r.Table.Spans() {
 			if s.Assigned(self) == 0 || reach(s.Written).End < window.Begin && !recovered {
 				continue

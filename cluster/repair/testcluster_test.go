@@ -67,9 +67,9 @@ type testNode struct {
 	custodian *decommission.Custodian
 	unshipped bool // whether the blocks that this node keeps for removed nodes are missing from the bucket
 
-	dir        string
-	marks      *Watermarks
-	backfiller *Backfiller
+	dir    string
+	marks  *Watermarks
+	copier *Copier
 }
 
 func newTestCluster(t testing.TB, n int) *testCluster { return newTestClusterOf(t, n, 16) }
@@ -112,8 +112,8 @@ func (b *testCluster) open(name, dir string) *testNode {
 		Ready: func() bool { return true }, Window: 2 * time.Hour, Settle: time.Nanosecond, Series: func() int64 { return 10 },
 		File: t.TempDir() + "/compared.json", Log: slog.New(slog.NewTextHandler(t.Output(), nil)), Reg: prometheus.NewRegistry(),
 	})
-	p.backfiller = NewBackfiller(p.healer)
-	p.backfiller.checkSpace = nil
+	p.copier = NewCopier(p.healer)
+	p.copier.checkSpace = nil
 	return p
 }
 

@@ -29,7 +29,7 @@ func (b *testCluster) reports() []*clusterpb.Health {
 	all := b.health()
 	for i, h := range all {
 		h.Role, h.Report.Gaps, h.Report.ClusterVersionMax = state.RoleVoter, b.nodes[i].healer.Gaps(), uint32(state.NewestVersion)
-		h.Report.Watermarks = b.nodes[i].backfiller.Watermarks()
+		h.Report.Watermarks = b.nodes[i].copier.Watermarks()
 	}
 	return all
 }
@@ -105,13 +105,13 @@ func (b *testCluster) settle(now int64) {
 	}
 }
 
-// assign raises the cluster version and chooses the stores that must backfill each under-replicated
+// assign raises the cluster version and chooses the stores that must copy each under-replicated
 // epoch, as the leader does.
 func (b *testCluster) assign() {
 	b.t.Helper()
 	now := time.Now().UnixMilli()
-	if !b.State().Supports(state.Backfill) {
-		b.ApplyAt(now, &clusterpb.RaiseVersion{Version: uint32(state.Backfill)})
+	if !b.State().Supports(state.Copying) {
+		b.ApplyAt(now, &clusterpb.RaiseVersion{Version: uint32(state.Copying)})
 	}
 	for _, r := range b.State().AllRings() {
 		if c := coverage.NewPlanner(b.State(), now).Assign(r); c != nil {
@@ -120,23 +120,23 @@ func (b *testCluster) assign() {
 	}
 }
 
-// pass runs one backfill pass on a node.
+// pass runs one copy pass on a node.
 func (b *testCluster) pass(p *testNode) error {
-	return p.backfiller.pass(b.t.Context(), b.State(), p.healer.assigned(b.State()))
+	return p.copier.pass(b.t.Context(), b.State(), p.healer.assigned(b.State()))
 }
 
-// backfill assigns the under-replicated epochs to stores and checks that each of these stores
+// copyEpochs assigns the under-replicated epochs to stores and checks that each of these stores
 // finishes copying them.
-func (b *testCluster) backfill() {
+func (b *testCluster) copyEpochs() {
 	b.t.Helper()
 	b.assign()
 	for _, p := range b.nodes {
 		require.NoError(b.t, b.pass(p), p.Name)
-		require.Nil(b.t, p.backfiller.Progress(), p.Name)
+		require.Nil(b.t, p.copier.Progress(), p.Name)
 	}
 }
 
-// repair assigns the under-replicated epochs for backfill and makes all nodes fetch as many missing
+// repair assigns the under-replicated epochs to targets and makes all nodes fetch as many missing
 // samples as they can.
 func (b *testCluster) repair() {
 	b.t.Helper()
@@ -171,7 +171,7 @@ func (b *testCluster) endRemoval(p *testNode) {
 	b.t.Helper()
 	b.ApplyAt(time.Now().UnixMilli(), &clusterpb.EmptyStore{Store: uint32(p.Store)})
 	require.NotEmpty(b.t, health.StillNeeded(b.State(), p.Store, b.reports(), time.Now().UnixMilli()))
-	b.backfill()
+	b.copyEpochs()
 	require.Empty(b.t, health.StillNeeded(b.State(), p.Store, b.reports(), time.Now().UnixMilli()))
 	b.drop(p)
 }

@@ -193,17 +193,17 @@ func (f *windowFetch) settle(ctx context.Context, d dispute) (waiting string, er
 }
 
 // resolve settles a dispute. If a silent replica may still decide a tie, a replica polls again after
-// each window. A backfill fails instead, because nothing compares its samples later. While the cluster
+// each window. Copying fails instead, because nothing compares its samples later. While the cluster
 // version allows no rulings, a replica postpones the poll in the same way.
 func (f *windowFetch) resolve(ctx context.Context, d dispute) error {
 	if f.st.Supports(state.Rulings) {
 		switch waiting, err := f.settle(ctx, d); {
 		case waiting == "":
 			return err
-		case f.forBackfill:
+		case f.forCopying:
 			return fmt.Errorf("replicas have different values for %s, and a replica that may decide between them is not responding", waiting)
 		}
-	} else if f.forBackfill {
+	} else if f.forCopying {
 		return nil
 	}
 	minutes, now := slices.Sorted(maps.Keys(d.minutes)), time.Now().UnixMilli()

@@ -221,7 +221,7 @@ func TestARefusedValueGetsNoMajorityFromBackfills(t *testing.T) {
 		b.reopen(0, func() { clear(b.down) })
 		c.requireAnswer(0)
 		for i := 1; i < 3; i++ { // the tie outlasts all replicas that voted
-			b.backfill()
+			b.copyEpochs()
 			c.requireAnswer(0)
 			b.loseDisk(i, time.Now())
 			c.requireAnswer(0)
@@ -305,7 +305,7 @@ func TestTwoAcknowledgedValuesStayCompleteThroughLostDisks(t *testing.T) {
 		require.Empty(t, c.differences())
 		for i := range 3 {
 			b.loseDisk(i, time.Now())
-			b.backfill()
+			b.copyEpochs()
 			c.requireAnswer(9)
 		}
 	})

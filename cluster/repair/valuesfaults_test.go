@@ -62,11 +62,11 @@ func TestTiedValuesSurviveACrashAfterEachBlockOfABackfill(t *testing.T) {
 				c := b.contest(false, 5, 5, 9)
 				b.loseDisk(0, time.Now())
 				b.assign()
-				b.nodes[0].backfiller.cfg.Data = &limitedBlocks{b.nodes[0].DB, blocks}
+				b.nodes[0].copier.cfg.Data = &limitedBlocks{b.nodes[0].DB, blocks}
 				require.ErrorContains(t, b.pass(b.nodes[0]), "crashed")
 				b.reopen(0, nil)
 				c.requireAnswer(0)
-				b.backfill()
+				b.copyEpochs()
 				require.Len(t, b.blocks(b.nodes[0]), 3)
 				require.Equal(t, []float64{1, 5, 9}, c.stored(b.nodes[0]))
 			})

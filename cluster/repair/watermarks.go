@@ -20,7 +20,7 @@ import (
 )
 
 // Watermarks persists in a file how far this store has copied the epochs that it is assigned to
-// backfill. If the file is lost, the store no longer counts as a copy of any backfilled epoch, and
+// copy. If the file is lost, the store no longer counts as a copy of any copied epoch, and
 // compares all of them again.
 type Watermarks struct {
 	file   string
@@ -29,11 +29,11 @@ type Watermarks struct {
 	resets atomic.Uint64
 }
 
-// assignments holds the progress of each backfill assignment, keyed by the control state revision
+// assignments holds the progress of each copy assignment, keyed by the control state revision
 // that created the assignment. A map is never modified once it has been published to readers.
 type assignments map[uint64]assignment
 
-// assignment is the progress of one backfill assignment, a set of epochs that the leader has told
+// assignment is the progress of one copy assignment, a set of epochs that the leader has told
 // this store to copy. Times are sample timestamps.
 type assignment struct {
 	// From is the watermark: every window from this time on has been fetched, except for Gaps.
@@ -55,7 +55,7 @@ type targetGaps struct {
 	PowerCut []tsdb.Gap `json:"power_cut,omitempty"`
 }
 
-// finished is the watermark of a backfill assignment that has fetched its entire time range.
+// finished is the watermark of a copy assignment that has fetched its entire time range.
 const finished = -coverage.FarTime
 
 // OpenWatermarks reads the watermarks from file. On failure it returns empty watermarks together
@@ -64,7 +64,7 @@ func OpenWatermarks(file string) (*Watermarks, error) {
 	w, all := &Watermarks{file: file}, assignments{}
 	w.saved.Store(&assignments{})
 	if err := durable.ReadJSON(file, &all); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return w, fmt.Errorf("read backfill progress: %w", err)
+		return w, fmt.Errorf("read copying progress: %w", err)
 	}
 	w.saved.Store(&all)
 	return w, nil
@@ -83,13 +83,13 @@ func (w *Watermarks) update(change func(assignments)) error {
 	}
 	change(next)
 	if err := durable.WriteJSON(w.file, next); err != nil {
-		return fmt.Errorf("save backfill progress: %w", err)
+		return fmt.Errorf("save copying progress: %w", err)
 	}
 	w.saved.Store(&next)
 	return nil
 }
 
-// Reset discards the progress of the backfill assignments that have advanced since the given time.
+// Reset discards the progress of the copy assignments that have advanced since the given time.
 // It is used when the data directory was restored from a backup started at that time, which may be
 // missing blocks that the watermarks cover.
 func (w *Watermarks) Reset(since time.Time) error {
@@ -99,7 +99,7 @@ func (w *Watermarks) Reset(since time.Time) error {
 	})
 }
 
-// of returns the progress of the backfill assignment with the given revision, or the initial
+// of returns the progress of the copy assignment with the given revision, or the initial
 // progress if it has not started.
 func (all assignments) of(revision uint64) assignment {
 	if a, ok := all[revision]; ok {
@@ -194,7 +194,7 @@ func (w *Watermarks) Answer(k tsdb.Key) (out []*peerpb.TenantWatermark) {
 
 // report returns the watermarks for a heartbeat. now is in Unix milliseconds.
 func (all assignments) report(st *state.State, now int64) (out []*clusterpb.Watermark) {
-	parts := 0 // each backfill's incomplete ranges get 1/parts of the heartbeat space for the store's own losses, so half in total
+	parts := 0 // each copy assignment's incomplete ranges get 1/parts of the heartbeat space for the store's own losses, so half in total
 	for _, a := range all {
 		if len(a.Gaps) > 0 {
 			parts += 2

@@ -43,7 +43,7 @@ func setCustodians(e *edit, c *clusterpb.SetCustodians) (uint64, *clusterpb.Refu
 		next.Custodians, next.Custody = append(next.Custodians, n), append(next.Custody, since)
 	}
 	n := StoreOf(old.GetNumber())
-	if len(next.Custodians) == 0 && e.next.Holder(n) == nil && !old.GetInBucket() && old.GetLost() == 0 && e.next.StoreUse(n).Past && !e.next.Supports(Backfill) {
+	if len(next.Custodians) == 0 && e.next.Holder(n) == nil && !old.GetInBucket() && old.GetLost() == 0 && e.next.StoreUse(n).Past && !e.next.Supports(Copying) {
 		return 0, Unsafe("custodians", "store %d left the cluster and reads may still ask for it: it needs a custodian", old.GetNumber())
 	}
 	if slices.Equal(next.Custodians, old.Custodians) {
@@ -112,7 +112,7 @@ func checkCustodian(e *edit, number uint32, of *clusterpb.Store) *clusterpb.Refu
 
 // emptyStore records that a departing node has compacted its heads into blocks, has uploaded them,
 // and can receive no more samples. Before cluster version 5, another member (a custodian) or the
-// bucket must have the blocks. From version 5, the leader waits for the backfill before it removes
+// bucket must have the blocks. From version 5, the leader waits for the copying before it removes
 // the node.
 func emptyStore(e *edit, c *clusterpb.EmptyStore) (uint64, *clusterpb.Refusal) {
 	old, r := e.next.leavingStore(c.GetStore())
@@ -128,7 +128,7 @@ func emptyStore(e *edit, c *clusterpb.EmptyStore) (uint64, *clusterpb.Refusal) {
 		return 0, Unsafe("store", "store %d holds %d slots of ring %s", c.GetStore(), d.Slots, d.Ring)
 	case d.Open > 0:
 		return 0, Unsafe("store", "store %d has %d epochs in ring %s that are not closed", c.GetStore(), d.Open, d.Ring)
-	case len(old.GetCustodians()) == 0 && !c.GetInBucket() && !e.next.Supports(Backfill):
+	case len(old.GetCustodians()) == 0 && !c.GetInBucket() && !e.next.Supports(Copying):
 		return 0, Unsafe("store", "store %d has no custodian and is not in the bucket", c.GetStore())
 	}
 	if kept := e.next.StoresKeptBy(n); len(kept) > 0 {
@@ -142,7 +142,7 @@ func emptyStore(e *edit, c *clusterpb.EmptyStore) (uint64, *clusterpb.Refusal) {
 	e.setStore(next)
 	e.changed.Members = true
 	kept := e.next.custodianText(next)
-	if e.next.Supports(Backfill) {
+	if e.next.Supports(Copying) {
 		kept = "ready for the backfill"
 	}
 	e.setEvent("store emptied", old.GetNode(), fmt.Sprintf("store %d: %s, in the bucket: %v", c.GetStore(), kept, c.GetInBucket()))

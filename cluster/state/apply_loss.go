@@ -24,7 +24,7 @@ func (s *State) AcceptedLosses(ringID uint64, tenant string, store ring.Store) (
 	return losses
 }
 
-// IsGivenUp reports whether a store was lost, or was removed without a backfill.
+// IsGivenUp reports whether a store was lost, or was removed without copying.
 func (s *State) IsGivenUp(store ring.Store) bool {
 	return s.Holder(store) == nil && (s.Lost(store) || s.Store(store).GetBucketIsEnough())
 }

@@ -36,12 +36,12 @@ func removeMember(e *edit, c *clusterpb.RemoveMember) (uint64, *clusterpb.Refusa
 		}
 		slots += n
 	}
-	store, backfill := e.next.Store(StoreOf(m.GetStore())), e.next.Supports(Backfill)
-	emptied := store.GetEmptied() != 0 && (!backfill || !c.GetForce()) // a forced removal may interrupt the backfill, so the store's data does not count as handed over
+	store, copying := e.next.Store(StoreOf(m.GetStore())), e.next.Supports(Copying)
+	emptied := store.GetEmptied() != 0 && (!copying || !c.GetForce()) // a forced removal may interrupt the copying, so the store's data does not count as handed over
 	switch {
 	case !emptied:
 		e.markStoreLost(m.GetStore())
-	case backfill && e.next.BucketIsEnough(StoreOf(m.GetStore())):
+	case copying && e.next.BucketIsEnough(StoreOf(m.GetStore())):
 		next := copyOf(store)
 		next.BucketIsEnough = true
 		e.setStore(next)

@@ -139,7 +139,7 @@ func closeEpochs(e *edit, c *clusterpb.CloseEpochs) (uint64, *clusterpb.Refusal)
 	return old.Spec.GetVersion(), nil
 }
 
-// assignTargets records which stores must receive a backfilled copy of closed epochs' samples. It also
+// assignTargets records which stores must receive a copy of closed epochs' samples. It also
 // drops previously assigned stores that have left the cluster.
 func assignTargets(e *edit, c *clusterpb.AssignTargets) (uint64, *clusterpb.Refusal) {
 	old, r := e.ringByID(c.GetRing())

@@ -60,10 +60,10 @@ const (
 	BucketReads Feature = 5
 	// AcceptedLosses lets an operator accept that samples are lost, so that queries succeed again.
 	AcceptedLosses Feature = 5
-	// Backfill copies the samples of under-replicated past epochs to additional stores (backfill
+	// Copying brings the samples of under-replicated past epochs to additional stores (copy
 	// targets). It replaces the older handover of a departing store's entire data to other members
 	// (custodians).
-	Backfill Feature = 5
+	Copying Feature = 5
 	// RestrictedTokens enables tenant tokens that only read or only write. An older node would
 	// accept such a token for both.
 	RestrictedTokens Feature = 5
@@ -234,7 +234,7 @@ func requirementsOf(cmd *clusterpb.Command) (r requirements) {
 	case *clusterpb.Command_ClaimBucket:
 		r.needs(BucketClaims, "taking over the bucket", true)
 	case *clusterpb.Command_AssignTargets:
-		r.needs(Backfill, "targets", true)
+		r.needs(Copying, "targets", true)
 	case *clusterpb.Command_ConfirmFsync:
 		r.needs(Durability, "durability", true)
 	case *clusterpb.Command_DeleteSeries, *clusterpb.Command_ChangeDeletion:

@@ -12,7 +12,7 @@ import (
 
 // Custody returns the revision at which the second store became a custodian of the first, and false
 // if it is not one. A custodian is a node to which an older release gave a departed node's blocks.
-// It serves reads of those blocks until they are backfilled.
+// It serves reads of those blocks until they are copied.
 func (s *memberSet) Custody(of, custodian ring.Store) (since uint64, ok bool) {
 	st := s.Store(of)
 	i := slices.Index(st.GetCustodians(), uint32(custodian))
@@ -34,7 +34,7 @@ func (s *memberSet) StoresKeptBy(custodian ring.Store) []*clusterpb.Store {
 	return out
 }
 
-// BucketIsEnough reports whether a store is being or was removed without a backfill, relying on the
+// BucketIsEnough reports whether a store is being or was removed without copying, relying on the
 // bucket instead.
 func (s *memberSet) BucketIsEnough(n ring.Store) bool {
 	st := s.Store(n)
@@ -63,7 +63,7 @@ func (s *State) eventLocation(n ring.Store) string {
 		return "on " + st.GetNode()
 	case len(nodes) > 0:
 		return "kept by " + strings.Join(nodes, ", ")
-	case st.GetLost() == 0 && s.Supports(Backfill) && !st.GetBucketIsEnough():
+	case st.GetLost() == 0 && s.Supports(Copying) && !st.GetBucketIsEnough():
 		return "replaced by copies on other nodes"
 	case st.GetLost() == 0 && st.GetInBucket():
 		return "in the bucket only: ask the Store Gateway"

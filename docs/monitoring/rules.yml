@@ -250,7 +250,7 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "the backfill on {{ $labels.instance }} is not making progress: muster cluster status"
+          summary: "the copying of older samples to {{ $labels.instance }} is not making progress: muster cluster status"
           runbook_url: http://{{ range query "topk(1, up{job=~'muster.*'})" }}{{ .Labels.instance }}{{ end }}/docs/runbooks.md#musterbackfillstuck
 
   - name: muster-blocks

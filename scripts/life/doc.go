@@ -9,7 +9,7 @@
 // Three to five complete nodes run in one process. Four tenants in two rings (replication factors 3
 // and 2) send floats, native histograms and late samples, and record the acknowledged samples in a
 // ledger. One tenant has one shard and one uses all slots; both have durability: fsync. The other
-// two change their shards, also during outages and backfills. Some actions add a temporary tenant.
+// two change their shards, also during outages and copying. Some actions add a temporary tenant.
 //
 // The nodes merge their local blocks into four and eight hours. A run of several days fails without such a merge.
 //
@@ -44,11 +44,11 @@
 //     "cluster set --zone --weight", "ring rebalance".
 //   - bucket: the bucket fails.
 //   - expiry: the bucket fails for longer than a retention, and the expired samples need a
-//     backfill. Runs "ring create", "ring set --nodes", "ring delete", "tenant delete --now".
+//     copying. Runs "ring create", "ring set --nodes", "ring delete", "tenant delete --now".
 //   - drain: a node is drained and restarted. Runs "cluster drain", "cluster undrain", "ring set
 //     --write-quorum".
 //   - replace: one node joins and one is removed. Runs "cluster join", "cluster remove".
-//   - disk: a node rejoins with an empty disk; a node may crash or be removed during the backfill.
+//   - disk: a node rejoins with an empty disk; a node may crash or be removed during the copying.
 //     Runs "cluster join --replace", "cluster accept-loss".
 //   - files: a tenant's WAL, block or directory is deleted, or a block is corrupted.
 //   - recover: the quorum is recovered on a node that may have missed changes; a node may be lost.
@@ -75,7 +75,7 @@
 //   - import: blocks of any age are imported, sometimes twice or after an undo. Runs "bucket import --tenant",
 //     "bucket undo-import".
 //   - series: series are deleted and erased. They are also deleted and undeleted during other actions' outages,
-//     backfills, moves and restores. Runs "series delete --now", "series undelete", "bucket erase", "series forget".
+//     copying, moves and restores. Runs "series delete --now", "series undelete", "bucket erase", "series forget".
 //     With manage, the nodes erase without a command.
 //   - keep: a tenant gets a series_retention, which stays and may become shorter. A typo in it is corrected in time.
 //     Runs "tenant set --series-retention".

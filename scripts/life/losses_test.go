@@ -29,7 +29,7 @@ func (x *chaos) loseDisk() {
 	case 0:
 		x.sleep(x.upTo(5 * time.Minute))
 		x.crash(pick(x, x.nodes))
-	case 1: // Start removing a node before the backfill has finished.
+	case 1: // Start removing a node before the copying has finished.
 		if len(x.nodes) < 5 {
 			x.join()
 		}
@@ -176,7 +176,7 @@ func TestAllDisksAreReplacedInTurn(t *testing.T) {
 			require.ErrorContains(t, paired.query(n, time.Hour), "503")
 			c.must(n, "cluster", "accept-loss")
 			if i == 0 {
-				c.await("the backfill has ended", time.Hour, c.checkHealthy)
+				c.await("the copying has ended", time.Hour, c.checkHealthy)
 				c.operate("tenant", "undelete", deleted.name)
 				c.locked(func() { c.tenants = append(c.tenants, deleted) })
 				deleted.start()
@@ -196,7 +196,7 @@ func TestAllDisksAreReplacedInTurn(t *testing.T) {
 	})
 }
 
-// TestADrainIsRefusedWhileARepairNeedsTheNode stalls the backfill of a replaced disk by preventing
+// TestADrainIsRefusedWhileARepairNeedsTheNode stalls the copying of a replaced disk by preventing
 // it from saving its progress. The cluster status must report the repair, and the nodes that the
 // samples are copied from cannot be drained.
 func TestADrainIsRefusedWhileARepairNeedsTheNode(t *testing.T) {

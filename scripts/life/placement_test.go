@@ -130,7 +130,7 @@ func (x *chaos) outlastRetention() {
 	if x.oneIn(3) {
 		raise()
 	} else {
-		x.interruptBackfill(nodes[0], raise)
+		x.interruptCopying(nodes[0], raise)
 	}
 	want := expectation{to: math.MaxInt64, ackedBefore: time.Now().UnixMilli(), replicated: true}
 	x.expectCopies("single")
@@ -160,12 +160,12 @@ func (x *chaos) outlastRetention() {
 	x.operate("ring", "delete", "single")
 }
 
-// interruptBackfill kills all nodes during the backfill that begin causes, and starts the source last.
-// A directory in place of the progress file keeps the backfill from finishing earlier.
-func (x *chaos) interruptBackfill(source *node, begin func()) {
+// interruptCopying kills all nodes during the copying that begin causes, and starts the source last.
+// A directory in place of the progress file keeps the copying from finishing earlier.
+func (x *chaos) interruptCopying(source *node, begin func()) {
 	blocker := func(n *node) string { return filepath.Join(n.cfg.DataDir, "backfill.json.tmp") }
 	for _, n := range x.except(source) {
-		x.await("the backfill is stalled", time.Hour, func() error { return os.Mkdir(blocker(n), 0o700) })
+		x.await("the copying is stalled", time.Hour, func() error { return os.Mkdir(blocker(n), 0o700) })
 	}
 	begin()
 	x.sleep(5*time.Minute + x.upTo(10*time.Minute))

@@ -27,7 +27,7 @@ func TestAClusterReturnsAfterItsCertificatesHaveExpired(t *testing.T) {
 }
 
 // TestToleranceReturnsAfterAWriteQuorumOfOne raises the write quorum. The older samples have all their
-// replicas, but reads need each of them until a backfill has compared them.
+// replicas, but reads need each of them until copying has compared them.
 func TestToleranceReturnsAfterAWriteQuorumOfOne(t *testing.T) {
 	simulate(t, stretched, 3, func(c *cluster) {
 		tenant := c.createTenant("kept", "default", "all", longestRetention)

@@ -1,6 +1,6 @@
 // Package adopted serves the blocks of departed nodes, which an older release transferred to this
 // node as their custodian. No new blocks are added; the existing blocks stay until they are
-// backfilled or expire.
+// copied or expire.
 //
 // A store is the data directory of one node. Its seal is a file that lists all its blocks, and this
 // node serves queries only for sealed stores. The seal of a store that was being rebuilt also lists

@@ -17,7 +17,7 @@ import (
 const (
 	// maxInputs limits the blocks that are open at once. Longer runs are joined in several passes.
 	maxInputs = 32
-	// A block above largeBytes is copied only if it grows by a third, so that a backfill, which adds one small block
+	// A block above largeBytes is copied only if it grows by a third, so that a copy target, which adds one small block
 	// after another, does not cause a copy for each.
 	largeBytes = 32 << 20
 	// These estimate the heap that writing an index needs, in bytes.

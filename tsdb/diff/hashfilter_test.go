@@ -88,7 +88,7 @@ func TestAHashFilterDoesNotHideADamagedSeries(t *testing.T) {
 	}
 }
 
-// BenchmarkSlotScan reads one ninth of a block's series, as the backfill to each remaining node
+// BenchmarkSlotScan reads one ninth of a block's series, as copying to each remaining node
 // does when one of ten nodes leaves.
 func BenchmarkSlotScan(b *testing.B) {
 	const series = 50_000

@@ -49,7 +49,7 @@ func TestARepairDoesNotYieldWhileACompactionWaitsForIt(t *testing.T) {
 	}
 }
 
-// The probe of each poll requests no slots, and a backfill may request a few of them.
+// The probe of each poll requests no slots, and a copy target may request a few of them.
 func TestSkippingHeadSeriesReportsProgressAndCanBeCanceled(t *testing.T) {
 	const series = 20_000
 	db, in := recentHead(t, series)

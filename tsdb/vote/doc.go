@@ -12,7 +12,7 @@
 //
 // # Ties
 //
-// Without a majority, replicas keep their values, and vote again if a replica was down. A backfill waits for such
+// Without a majority, replicas keep their values, and vote again if a replica was down. Copying waits for such
 // replicas and then records the tie, so that the queries' warning outlasts the original replicas.
 //
 // Uploads cannot be undone, so a replica waits while a write quorum of the others is down or unreadable. It may have

@@ -193,7 +193,7 @@ func (c Cluster) repair(i int) any {
 	}
 	r["state"], r["since"], r["percent"], r["samples"], r["eta_seconds"] = "fetching", ago(time.Minute), 37, 3_600_000, 20
 	if i%3 == 0 {
-		r["backfill"], r["text"] = true, nodeName(i)+" is backfilling 14 minutes of samples"
+		r["backfill"], r["text"] = true, nodeName(i)+" is copying 14 minutes of samples"
 	}
 	if i%2 == 0 {
 		delete(r, "eta_seconds")

@@ -17,13 +17,13 @@ func clusterRemove(std stdio) *cli.Command {
 	return &cli.Command{
 		Name:  "remove",
 		Usage: "remove a node permanently, and wait until it has left",
-		Description: "The node's slots move to other nodes, it uploads its blocks, and other nodes backfill its samples.\n" +
+		Description: "The node's slots move to other nodes, it uploads its blocks, and other nodes copy its samples.\n" +
 			"It then leaves the cluster. The removal continues if this command is interrupted\n" +
 			"or the leader changes; repeat the command to resume waiting.",
 		ArgsUsage: "NODE",
 		Flags: changeFlags(
 			&cli.BoolFlag{Name: "force", Usage: "remove a permanently lost node, giving up data that only it has"},
-			&cli.BoolFlag{Name: "bucket-is-enough", Usage: "skip the backfill: the bucket replaces this node's replica of its samples"},
+			&cli.BoolFlag{Name: "bucket-is-enough", Usage: "skip copying: the bucket replaces this node's replica of its samples"},
 			&cli.BoolFlag{Name: "cancel", Usage: "cancel a removal in progress; the node stays a member"},
 			&cli.StringFlag{Name: "reason", Usage: "reason to show in the status"},
 			&cli.DurationFlag{Name: "timeout", Usage: "how long to wait for the removal", DefaultText: "no limit"},

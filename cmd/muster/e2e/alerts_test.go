@@ -51,7 +51,7 @@ var faultCases = map[string]faultCase{
 		"critical MusterUnhealthy writes": 5, "critical MusterUnhealthy replicas": 5,
 	}},
 	"too few nodes":            {"replicas", 3, removesDeadNode, map[string]float64{"warning MusterDegraded replicas": 5}},
-	"a blocked backfill":       {"replicas", 3, blocksBackfill, map[string]float64{"critical MusterUnhealthy replicas": 5}},
+	"blocked copying":          {"replicas", 3, blocksCopying, map[string]float64{"critical MusterUnhealthy replicas": 5}},
 	"different control states": {"control_state", 3, corruptsStates, map[string]float64{"critical MusterUnhealthy control_state": 5}},
 	"lost files":               {"lost_samples", 1, losesTenantFiles, map[string]float64{"critical MusterUnhealthy lost_samples": 5}},
 	"a vanished bucket":        {"bucket", 1, unmountsBucket, map[string]float64{"critical MusterUnhealthy bucket": 10}},
@@ -179,8 +179,8 @@ func removesDeadNode(b *historyBed) func() {
 	return nil
 }
 
-// blocksBackfill replaces the disk of n3 with one on which the backfill cannot save its progress.
-func blocksBackfill(b *historyBed) func() {
+// blocksCopying replaces the disk of n3 with one on which the copying cannot save its progress.
+func blocksCopying(b *historyBed) func() {
 	dir := b.nodes[lastNode].cfg.DataDir
 	b.stop(lastNode)
 	time.Sleep(time.Minute)

@@ -44,7 +44,7 @@ func TestConsoleShowsAThousandNodes(t *testing.T) {
 	}
 
 	b.goTo("moves")
-	b.sees("repairs", "backfill")
+	b.sees("repairs", "copying")
 	b.sees("repairs", "37% done, about 20")
 
 	b.goTo("tenants/team-2")

@@ -24,7 +24,7 @@ func TestAnAcceptanceIsWholeOrAbsentIfTheLeaderDies(t *testing.T) {
 				l.put(0)
 				l.write(0, "b", batch("m", 20, l.now)...)
 				l.replaceDisk(lastNode)
-				l.awaitBackfill(lastNode, "waiting")
+				l.awaitCopying(lastNode, "waiting")
 				l.leadBy(0)
 				require.Equal(t, 2, l.namedLosses(0))
 

@@ -93,7 +93,7 @@ func (r *rounds) write() {
 }
 
 // stored returns an error unless each sample is in at least three stores, once in each.
-// More stores may have a sample, because a store backfills entire minutes even if it was assigned
+// More stores may have a sample, because a store copies entire minutes even if it was assigned
 // the slot partway through a minute.
 func (r *rounds) stored() error {
 	r.b.t.Helper()

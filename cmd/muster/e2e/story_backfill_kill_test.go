@@ -20,7 +20,7 @@ import (
 )
 
 // TestALeaverThatIsKilledAgainAndAgain removes a node that has the only replica of many tenants'
-// samples. During the removal, that node, the node that receives its samples by backfill, and the
+// samples. During the removal, that node, the node that receives its samples by copying, and the
 // leader are killed with SIGKILL. Every remaining node must then return every acknowledged sample.
 func TestALeaverThatIsKilledAgainAndAgain(t *testing.T) {
 	t.Parallel()
@@ -54,7 +54,7 @@ func TestALeaverThatIsKilledAgainAndAgain(t *testing.T) {
 		{"the leader, before it assigns targets", last, nil, 2 * tenants},
 		{"the leaving node, while it is a source", target, last, 2},
 		{"the target", target, target, tenants / 2},
-		{"the leader, during the backfill", target, nil, tenants},
+		{"the leader, during the copying", target, nil, tenants},
 	} {
 		if !awaitBlocks(t, moment.on, moment.blocks, isOut) {
 			t.Logf("the removal ended before the kill of %s", moment.what)
@@ -106,7 +106,7 @@ func send(t *testing.T, n *fleet.Node, tenant string, raw []byte) {
 }
 
 // TestABackfillIsKilledAgainAndAgain wipes the disk of one of five nodes that hold samples of many
-// tenants, and kills that node twice during its backfill. Then another node fails permanently.
+// tenants, and kills that node twice during its copying. Then another node fails permanently.
 func TestABackfillIsKilledAgainAndAgain(t *testing.T) {
 	t.Parallel()
 	// Only the tenants with all slots are certain to have a block on the victim. The others have one shard.

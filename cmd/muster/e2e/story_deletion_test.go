@@ -268,7 +268,7 @@ func TestTheDelayEndsByItself(t *testing.T) {
 }
 
 // TestADeletedTenantSurvivesTheNodeThatHadIt removes the node that has the only replica of some
-// series of a deleted tenant. The series must be backfilled, and be available after an undelete.
+// series of a deleted tenant. The series must be copied, and be available after an undelete.
 func TestADeletedTenantSurvivesTheNodeThatHadIt(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		l := beginLeaving(t, 5)

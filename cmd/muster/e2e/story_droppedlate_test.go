@@ -18,7 +18,7 @@ import (
 )
 
 // n1 and n2 acknowledge late samples in dropped times and upload them, but the Store Gateway has not
-// loaded the block. n3 is repaired, n2 is backfilled after the loss of its disk, and n1 stops.
+// loaded the block. n3 is repaired, n2 copies its samples after the loss of its disk, and n1 stops.
 func TestALateSampleInDroppedTimesIsNotHiddenUntilTheGatewayLoadsIt(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		bucket, g := t.TempDir(), apitest.NewGateway(t)
@@ -57,7 +57,7 @@ func TestALateSampleInDroppedTimesIsNotHiddenUntilTheGatewayLoadsIt(t *testing.T
 		b.start(1)
 		token := strings.TrimSpace(b.cli(0, "token", "create", "--role", "node"))
 		b.cli(1, "cluster", "join", "--replace", "--token", token, b.nodes[0].node.Door.Addr().String())
-		testkit.Until(t, "n2 has backfilled", func() bool {
+		testkit.Until(t, "n2 has copied its samples", func() bool {
 			return len(matches(t, filepath.Join(b.nodes[1].cfg.DataDir, "backfill.json"))) > 0
 		})
 		b.settle()

@@ -16,7 +16,7 @@ import (
 // TestAReplicationFactorChangesUnderWrites lowers the replication factor from three to two and
 // raises it again, in the default ring and in a dedicated ring, while every node receives writes.
 // No write is refused, and every node returns all acknowledged samples. With two replicas the write
-// quorum is one, so queries for that period need every node until a backfill has added the third
+// quorum is one, so queries for that period need every node until copying has added the third
 // replica.
 func TestAReplicationFactorChangesUnderWrites(t *testing.T) {
 	t.Parallel()
@@ -53,7 +53,7 @@ func replicationFactorChanges(t *testing.T, b *bed) {
 	up.complete()
 	down.complete()
 
-	b.settle() // wait for the backfill to finish
+	b.settle() // wait for the copying to finish
 	spare := b.spares()[0]
 	b.stop(spare)
 	for _, tenant := range []string{"team", "solo"} {

@@ -197,7 +197,7 @@ func TestOnlyTenantsWithFsyncSurviveAPowerCutOfAllNodes(t *testing.T) {
 					b.stop(i)
 					b.settle()
 				}
-				check("after the backfill")
+				check("after the copying")
 			})
 		})
 	}

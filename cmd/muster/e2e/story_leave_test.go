@@ -135,12 +135,12 @@ func (l *leaving) streamed(i int, tenant, replica string) int {
 }
 
 // TestANodeThatLeavesTakesNothingWithIt removes a node that has the only replica of some series.
-// The other nodes must return all samples, also after the node that received them by backfill has
+// The other nodes must return all samples, also after the node that received them by copying has
 // restarted and after it has been removed too.
 func TestANodeThatLeavesTakesNothingWithIt(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		l := beginLeaving(t, 5)
-		const target = 3 // the node that receives the backfill: the only other node in the ring of tenant "solo"
+		const target = 3 // the node that is the copy target: the only other node in the ring of tenant "solo"
 		require.Less(t, l.streamed(target, "solo", "n4"), 100)
 		l.remove(false)
 		l.gone()
@@ -162,7 +162,7 @@ func TestANodeThatLeavesTakesNothingWithIt(t *testing.T) {
 		solo := filepath.Join(l.dir, "n[123]", "tenants", "solo.*")
 		require.NotEmpty(t, matches(t, solo))
 		l.cli(0, "tenant", "delete", "solo", "--now")
-		testkit.Until(t, "the backfilled blocks are deleted", func() bool { return len(matches(t, solo)) == 0 })
+		testkit.Until(t, "the copied blocks are deleted", func() bool { return len(matches(t, solo)) == 0 })
 	})
 }
 
@@ -233,7 +233,7 @@ func (l *leaving) leader() (i int) {
 }
 
 // TestBlocksInTheBucketAreShippedOnce removes two nodes. The first uploads its blocks, so the nodes
-// that backfill its samples must not upload their copies. The second is removed with
+// that copy its samples must not upload their copies. The second is removed with
 // --bucket-is-enough: queries must report that some data is only in the bucket, and must be
 // complete for tenants that have other replicas.
 func TestBlocksInTheBucketAreShippedOnce(t *testing.T) {

@@ -56,10 +56,10 @@ func (l *lostDisk) put(minutes int64) {
 	l.samples += 200
 }
 
-// backfilled waits until n3 has finished its backfill.
-func (l *lostDisk) backfilled() {
+// copied waits until n3 has finished copying.
+func (l *lostDisk) copied() {
 	l.t.Helper()
-	testkit.Until(l.t, "n3 has backfilled", func() bool {
+	testkit.Until(l.t, "n3 has copied its samples", func() bool {
 		return len(matches(l.t, filepath.Join(l.nodes[lastNode].cfg.DataDir, "backfill.json"))) > 0
 	})
 	l.settle()
@@ -100,7 +100,7 @@ func uploadedSamples(t *testing.T, bucket string) (n int) {
 	return n
 }
 
-// TestALostDiskComesBack wipes the disk of n3. n3 backfills all samples from the other nodes, and
+// TestALostDiskComesBack wipes the disk of n3. n3 copies all samples from the other nodes, and
 // none of them is uploaded twice. Then n2 is removed by force, and query
 // results must be complete.
 func TestALostDiskComesBack(t *testing.T) {
@@ -110,7 +110,7 @@ func TestALostDiskComesBack(t *testing.T) {
 			c.Bucket = fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", bucket)
 			c.BlockDuration = 10 * time.Minute // a short block duration puts the compacted samples and the samples still in the head into separate block ranges
 		})
-		l.backfilled()
+		l.copied()
 		l.complete(0, 1, 2)
 		l.stop(1)
 		l.removeForGood(1)
@@ -124,10 +124,10 @@ func TestALostDiskComesBack(t *testing.T) {
 	})
 }
 
-// While the bucket is unavailable, the retention must not delete backfilled samples.
+// While the bucket is unavailable, the retention must not delete copied samples.
 func TestBackfilledSamplesWaitForTheBucket(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		// Only n3 loses access to the bucket, which it reaches through its own symlink. If the backfill's
+		// Only n3 loses access to the bucket, which it reaches through its own symlink. If the copying's
 		// source nodes lost access too, they would stop reporting their blocks as uploaded, and n3 would
 		// upload those samples a second time.
 		bucket, link := t.TempDir(), filepath.Join(t.TempDir(), "bucket")
@@ -142,12 +142,12 @@ func TestBackfilledSamplesWaitForTheBucket(t *testing.T) {
 		})
 		require.NoError(t, os.WriteFile(link+".file", nil, 0o600))
 		require.NoError(t, os.Rename(link+".file", link))
-		l.backfilled()
+		l.copied()
 		l.cli(0, "tenant", "set", "a", "--retention", "6m", "--now")
 		<-time.After(20 * time.Second) // nodes apply retention every 15 s
 
 		require.NoError(t, errors.Join(os.Symlink(bucket, link+".new"), os.Rename(link+".new", link)))
-		testkit.Eventually(l.t, "the backfilled blocks are uploaded", func() error {
+		testkit.Eventually(l.t, "the copied blocks are uploaded", func() error {
 			_, err := l.nodes[lastNode].node.Bucket.Shipper.Sync(t.Context())
 			return err
 		})
@@ -165,17 +165,17 @@ func (l *lostDisk) replaceDisk(i int) {
 	l.cli(i, "cluster", "join", "--replace", "--token", token, l.nodes[0].node.Door.Addr().String(), "-o", "json")
 }
 
-// awaitBackfill waits until the status shows a backfill of node i in the given state.
-func (l *lostDisk) awaitBackfill(i int, state string) (repair *clusterstatus.Repair) {
+// awaitCopying waits until the status shows the copying to node i in the given state.
+func (l *lostDisk) awaitCopying(i int, state string) (repair *clusterstatus.Repair) {
 	l.t.Helper()
-	testkit.Eventually(l.t, "the backfill is "+state, func() error {
+	testkit.Eventually(l.t, "the copying is "+state, func() error {
 		<-time.After(time.Second)
 		var st clusterstatus.Status
 		out, _, _ := l.try(0, "cluster", "status", "-o", "json")
 		if json.Unmarshal([]byte(out), &st) == nil && !st.Healthy {
 			repair = st.Nodes[i].Repair
 		}
-		if repair == nil || !repair.Backfill || repair.State != state {
+		if repair == nil || !repair.Copying || repair.State != state {
 			return errors.New(out)
 		}
 		return nil
@@ -184,7 +184,7 @@ func (l *lostDisk) awaitBackfill(i int, state string) (repair *clusterstatus.Rep
 }
 
 // The disk of n4 is replaced while n5 is drained and stopped, so n4's slots cannot all be handed
-// over to its new store. Slots that n5 never held are still backfilled, and the status shows why
+// over to its new store. Slots that n5 never held are still copied, and the status shows why
 // the remaining slots are blocked.
 func TestABackfillThatWaitsForANodeIsShown(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
@@ -193,29 +193,29 @@ func TestABackfillThatWaitsForANodeIsShown(t *testing.T) {
 		l.cli(0, "cluster", "drain", "n5")
 		l.stop(4)
 		l.replaceDisk(3)
-		testkit.Within(t, time.Minute, "n4 has backfilled some slots", func() bool {
+		testkit.Within(t, time.Minute, "n4 has copied some slots", func() bool {
 			<-time.After(time.Second)
 			return len(l.storeDoor(3, "m")) > 0
 		})
-		require.Contains(t, l.awaitBackfill(3, "pending").Text, "the backfill of the lost disk of n4 is waiting: n5 ")
+		require.Contains(t, l.awaitCopying(3, "pending").Text, "the copying for the lost disk of n4 is waiting: n5 ")
 		l.start(4)
 		l.settle()
 		l.complete(0, 3)
 	})
 }
 
-// With two replicas, a lost disk can mean lost samples, so the backfill cannot finish until the
+// With two replicas, a lost disk can mean lost samples, so the copying cannot finish until the
 // operator accepts the loss.
 func TestStatusAndMetricsShowAnUnfinishedBackfill(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		l := &lostDisk{bed: slottedBed(t, 3, 2, fewSlots), now: time.Now().UnixMilli()}
 		l.put(0)
 		l.replaceDisk(lastNode)
-		require.Contains(t, l.awaitBackfill(lastNode, "waiting").Text, "n3 is backfilling ")
+		require.Contains(t, l.awaitCopying(lastNode, "waiting").Text, "n3 is copying ")
 		require.Less(t, l.gauge(lastNode, "muster_backfill_progress_ratio"), 1.0)
 		l.cli(0, "cluster", "accept-loss")
 		l.settle()
-		testkit.Until(t, "the backfill is done", func() bool { return l.gauge(lastNode, "muster_backfill_progress_ratio") == 1 })
+		testkit.Until(t, "the copying is done", func() bool { return l.gauge(lastNode, "muster_backfill_progress_ratio") == 1 })
 		require.Zero(t, l.gauge(lastNode, "muster_backfill_remaining_seconds"))
 	})
 }

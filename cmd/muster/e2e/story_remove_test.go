@@ -154,7 +154,7 @@ func TestAQuerierReadsANodeThatLeaves(t *testing.T) {
 			}
 			return nil
 		})
-		require.Len(t, b.storeDoor(0, "m"), 100, "n1 has backfilled the series of n2")
+		require.Len(t, b.storeDoor(0, "m"), 100, "n1 has copied the series of n2")
 
 		// n2 must close its connections, or clients behind a TCP load balancer would keep using it.
 		for _, r := range []string{"POST /api/v1/receive", "GET /api/v1/query?query=m"} {

@@ -53,7 +53,7 @@ type localReport struct {
 	evacuator  *decommission.Evacuator
 	missed     *quorum.Missed
 	healer     *repair.Healer
-	backfiller *repair.Backfiller
+	copier     *repair.Copier
 	watermarks *repair.Watermarks
 	eraser     *deletedseries.Eraser
 	ruler      func() *clusterpb.RulerStatus
@@ -83,7 +83,7 @@ func (n *Node) connectReport() {
 		evacuator:   n.Evacuator,
 		missed:      n.missed,
 		healer:      n.healer,
-		backfiller:  n.backfiller,
+		copier:      n.copier,
 		watermarks:  n.watermarks,
 		throttle:    n.throttle,
 		dropper:     n.dropper,
@@ -127,9 +127,9 @@ func (r *localReport) Report(out *clusterpb.Report) {
 	out.Emptied, out.RemovalProgress = r.evacuator.Progress()
 	out.KeptStores = r.custodian.KeptStores()
 	out.Gaps, out.Erasure = r.healer.Gaps(), r.eraser.Progress()
-	out.Repair, out.Watermarks = r.healer.Progress(), r.backfiller.Watermarks()
-	if backfill := r.backfiller.Progress(); backfill != nil {
-		out.Repair, backfill.Backfill = backfill, true
+	out.Repair, out.Watermarks = r.healer.Progress(), r.copier.Watermarks()
+	if copying := r.copier.Progress(); copying != nil {
+		out.Repair, copying.Backfill = copying, true
 	}
 	st := r.state()
 	out.MissedStores = r.missed.Summaries(func(s ring.Store) []byte { return st.Store(s).GetId() })
@@ -173,7 +173,7 @@ func (r *localReport) reportLimits(out *clusterpb.Report) {
 }
 
 // DeclareGap implements cluster.GapDeclarer. It durably records that this node may be missing samples
-// in a time range, discards the backfill progress made since the start of that range, and restarts the tracking of queries.
+// in a time range, discards the copying progress made since the start of that range, and restarts the tracking of queries.
 func (r *localReport) DeclareGap(since, until time.Time) error {
 	r.metricUses.DeclareGap(until)
 	if err := r.watermarks.Reset(since); err != nil {

@@ -113,7 +113,7 @@ func (n *Node) runComponents(ctx context.Context, g *errgroup.Group) {
 		n.Custodian.Run,
 		n.Evacuator.Run,
 		n.healer.Run,
-		n.backfiller.Run,
+		n.copier.Run,
 		n.evictor.Run,
 		n.doubled.Run,
 		n.Cleaner.Run,

@@ -174,7 +174,7 @@ func (a *scenarioRun) checkClosed(p *load.Answer) {
 // checkStore checks that a healthy node stores no sample written after it learned that the sample's
 // slot had moved away and the previous epoch was closed. It also counts the attempts to write such
 // samples by nodes with an outdated slot table. Slots of a node being removed are skipped, because
-// their data may have been backfilled to any node.
+// their data may have been copied to any node.
 func (a *scenarioRun) checkStore(ctx context.Context, n *fleet.Node, answers load.Answers) error {
 	held := map[int]map[int64]bool{} // stored timestamps by series number
 	err := load.Chunks(ctx, n, answers[0].Tenant, "", func(series int, chunk []load.Sample) error {

@@ -21,14 +21,14 @@ type removalUpgrade struct {
 }
 
 // UpgradeDuringRemoval tests an upgrade in the middle of a node removal. With an old release, it
-// removes n5, whose blocks another node adopts or backfills, and starts removing n4.
+// removes n5, whose blocks another node adopts or copies, and starts removing n4.
 // Only these two nodes have the samples of the tenant named "solo". It then upgrades the nodes, n4
 // last. The removal must finish, adopted/ must become empty, and all samples must be readable
 // whenever all members are running.
 func UpgradeDuringRemoval(ctx context.Context, r *testbed.Run, release Release) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
 	defer cancel()
-	// Keep the default block duration. Backfill copies one block's time range at a time, so short blocks
+	// Keep the default block duration. A target copies one block's time range at a time, so short blocks
 	// would slow it down.
 	bucket := fmt.Sprintf("{type: FILESYSTEM, config: {directory: %q}}", filepath.Join(r.Dir, "bucket"))
 	if err := r.Start(ctx, fleet.Config{Binary: release.Binary, Nodes: 5, Args: []string{"--objstore.config", bucket}}); err != nil {
@@ -45,12 +45,12 @@ func UpgradeDuringRemoval(ctx context.Context, r *testbed.Run, release Release) 
 			return err
 		}
 	}
-	r.Summary = fmt.Sprintf("the samples of both removed nodes were backfilled in %v", time.Since(began).Round(time.Second))
+	r.Summary = fmt.Sprintf("the samples of both removed nodes were copied in %v", time.Since(began).Round(time.Second))
 	return nil
 }
 
-// adopts reports whether the release keeps a removed node's blocks in adopted/ instead of backfilling them.
-func (u *removalUpgrade) adopts() bool { return u.version < backfillVersion }
+// adopts reports whether the release keeps a removed node's blocks in adopted/ instead of copying them.
+func (u *removalUpgrade) adopts() bool { return u.version < copyingVersion }
 
 // cli runs a command on n1 and retries on failure, because there may be no leader yet, or a node
 // may not have sent its first heartbeat.
@@ -124,7 +124,7 @@ func (u *removalUpgrade) awaitStatus(ctx context.Context, text string, do func(c
 }
 
 // upgradeOthers upgrades the nodes that remain members. n4, which still runs the old release, then
-// tries to hand its blocks to one of them, or is the source of their backfill.
+// tries to hand its blocks to one of them, or is the source of their copying.
 func (u *removalUpgrade) upgradeOthers(ctx context.Context) error {
 	for _, n := range u.Fleet.Nodes[:3] {
 		if err := u.restart(ctx, n); err != nil {
@@ -139,7 +139,7 @@ func (u *removalUpgrade) upgradeOthers(ctx context.Context) error {
 
 func (u *removalUpgrade) finishRemoval(ctx context.Context) error {
 	leaver := u.Fleet.Node("n4")
-	if u.adopts() { // a release that backfills can leave without being upgraded
+	if u.adopts() { // a release that copies can leave without being upgraded
 		if err := u.restart(ctx, leaver); err != nil {
 			return err
 		}

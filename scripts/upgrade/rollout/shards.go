@@ -12,7 +12,7 @@ import (
 // spreadTenants puts the tenants with recorded samples on all nodes of their rings, so that each node's
 // upgrade or removal affects them. Older releases do that by default.
 func spreadTenants(ctx context.Context, n *fleet.Node, version int) error {
-	if version < backfillVersion {
+	if version < copyingVersion {
 		return nil
 	}
 	for _, id := range writtenTenants {
@@ -26,7 +26,7 @@ func spreadTenants(ctx context.Context, n *fleet.Node, version int) error {
 // checkShards checks that the upgrade has left the tenants on their slots.
 func (u *upgrade) checkShards(ctx context.Context) error {
 	want := "all"
-	if u.version >= backfillVersion {
+	if u.version >= copyingVersion {
 		want = "auto"
 	}
 	for _, id := range loaded {
@@ -53,7 +53,7 @@ func (u *upgrade) changeShards(ctx context.Context) error {
 	stop := u.load.Open(ctx, 800, 0)
 	defer stop()
 	first, next := u.Fleet.Nodes[0], []string{"auto", "1"}
-	if u.version >= backfillVersion {
+	if u.version >= copyingVersion {
 		next = []string{"all", "4"}
 	}
 	for i, shards := range next {

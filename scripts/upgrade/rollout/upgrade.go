@@ -41,9 +41,9 @@ type upgrade struct {
 	version   int // cluster version before the upgrade
 }
 
-// backfillVersion is the cluster version from which a removed node's samples are backfilled rather than
+// copyingVersion is the cluster version from which a removed node's samples are copied rather than
 // adopted, and new clusters have automatic shards.
-const backfillVersion = 5
+const copyingVersion = 5
 
 // Run starts a cluster of the release, upgrades it to r.Binary, and checks it. Failed checks are
 // recorded in r; an error means that the test could not be completed.
@@ -140,7 +140,7 @@ func (u *upgrade) fill(ctx context.Context) error {
 	if _, err := first.CLI(ctx, "cluster", "remove", leaver.Name); err != nil {
 		return err
 	}
-	if adopted, err := filepath.Glob(filepath.Join(u.Dir, "n*", "adopted", "*", "solo.*", "*", "meta.json")); err != nil || len(adopted) == 0 && u.version < backfillVersion {
+	if adopted, err := filepath.Glob(filepath.Join(u.Dir, "n*", "adopted", "*", "solo.*", "*", "meta.json")); err != nil || len(adopted) == 0 && u.version < copyingVersion {
 		return fmt.Errorf("no node has taken over the blocks of %s: %w", leaver.Name, err)
 	}
 	if err := u.Fleet.Remove(leaver); err != nil {
@@ -302,7 +302,7 @@ func versionOf(ctx context.Context, f *fleet.Fleet) (version int, err error) {
 }
 
 // awaitNewVersion waits until the upgraded cluster has reached the newest cluster version, and has
-// backfilled the blocks that the old release took over from a removed node. It then changes the shards
+// copied the blocks that the old release took over from a removed node. It then changes the shards
 // of two tenants, and repeats all checks.
 func (u *upgrade) awaitNewVersion(ctx context.Context, now int) (int, error) {
 	f, err := fleet.Start(ctx, fleet.Config{Binary: u.Binary, Dir: filepath.Join(u.Dir, "newest"), Nodes: 1, Factor: 1})
@@ -335,7 +335,7 @@ func (u *upgrade) awaitNewVersion(ctx context.Context, now int) (int, error) {
 	if err != nil {
 		return now, err
 	}
-	u.unchanged(ctx, "after the backfill of the adopted blocks")
+	u.unchanged(ctx, "after the copying of the adopted blocks")
 	if err := u.checkShards(ctx); err != nil {
 		return now, err
 	}

@@ -9,7 +9,7 @@ import { to } from '../route.js'
 export function Moves() {
   const status = useStatus()
   return html`
-    <${Head} title="Moves and repairs" about="Slots move after a node joins or leaves, and when a ring is rebalanced. A node that was down fetches the samples it missed, and a backfill restores the replicas of a removed node or a lost disk. Writes and queries continue meanwhile." />
+    <${Head} title="Moves and repairs" about="Slots move after a node joins or leaves, and when a ring is rebalanced. A node that was down fetches the samples it missed, and copying restores the replicas of a removed node or a lost disk. Writes and queries continue meanwhile." />
     <${Loaded} of=${status}>${(now) => {
       const rings = now.rings.filter((r) => r.move), leaving = now.nodes.filter((n) => n.leaving), repairs = now.nodes.filter((n) => n.repair)
       return html`
@@ -71,7 +71,7 @@ const shown = 20
 const Repairs = ({ nodes }) => html`
   <${Card} title="Nodes with missing samples" about="They fetch the samples from the other replicas, which serve queries meanwhile." name="repairs">
     <ul class="ranks">${nodes.slice(0, shown).map(({ name, repair: r }) => html`
-      <li key=${name}><div class="of"><span>${name}${r.backfill && html`<small class="soft"> backfill</small>`}</span><b class="num">${r.minutes > 0 && duration(r.minutes * 60)}<small class="soft"> ${progressOf(r)}</small></b></div>
+      <li key=${name}><div class="of"><span>${name}${r.backfill && html`<small class="soft"> copying</small>`}</span><b class="num">${r.minutes > 0 && duration(r.minutes * 60)}<small class="soft"> ${progressOf(r)}</small></b></div>
         <${Bar} part=${r.percent / 100} kind="good" />
         ${r.held_up_by && html`<p><${Icon} name="pause" /> ${r.held_up_by}</p>`}</li>`)}</ul>
     ${nodes.length > shown && html`<p class="small soft">and ${exact(nodes.length - shown)} more: <code>muster cluster status</code> lists them all</p>`}

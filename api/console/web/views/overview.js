@@ -100,7 +100,7 @@ function Figures() {
 export function activitiesOf(now) {
   const moves = now.rings.filter((r) => r.move && r.move.state !== 'cancelled').map((r) => ({ title: `Slots of ring ${r.name} are moving`, part: r.move.percent / 100, text: r.move.text, ring: r }))
   const leaving = now.nodes.filter((n) => n.leaving).map((n) => ({ title: `${n.name} is leaving`, text: n.leaving }))
-  const repairs = now.nodes.filter((n) => n.repair?.since).slice(0, 5).map((n) => ({ title: n.name + (n.repair.backfill ? ' is backfilling samples' : ' is fetching missed samples'), part: n.repair.percent / 100, text: n.repair.text }))
+  const repairs = now.nodes.filter((n) => n.repair?.since).slice(0, 5).map((n) => ({ title: n.name + (n.repair.backfill ? ' is copying samples' : ' is fetching missed samples'), part: n.repair.percent / 100, text: n.repair.text }))
   return [...moves, ...leaving, ...repairs]
 }
 

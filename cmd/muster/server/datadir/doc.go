@@ -15,7 +15,7 @@
 //     manifests were maintained. An unclean run with another boot ID means a power cut
 //   - tenants/gaps.json: per tenant key (ID * for all tenants), inclusive ranges from mint to maxt, with their cause
 //     (power_cut, damaged_block), detection time (noticed) and repair state (fetched, refetched)
-//   - backfill.json: per revision that assigned a backfill: the watermark from which samples are copied, when it last
+//   - backfill.json: per revision of a copy assignment: the watermark from which samples are copied, when it last
 //     advanced, and remaining gaps
 //   - usual.json: usual_bytes, by tenant ID; small tenants are omitted
 //   - dropped.json: per tenant key, the fields of Drops in state.proto: before, discarded_before and early

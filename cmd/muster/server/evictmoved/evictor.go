@@ -29,7 +29,7 @@ type Schedule struct {
 	// QuietTime is how long a tenant's slots must not have moved before an eviction. Slots move in
 	// many steps, and the series are evicted once, after the last step. Default 30s.
 	QuietTime time.Duration
-	// MaxDelay is the longest that an eviction is postponed while slots keep moving or a backfill runs.
+	// MaxDelay is the longest that an eviction is postponed while slots keep moving or copying runs.
 	// Default 10m.
 	MaxDelay time.Duration
 }
@@ -115,7 +115,7 @@ func (e *Evictor) check(ctx context.Context, now time.Time) {
 	healths := e.cfg.Health()
 	own := health.Of(healths, st.Holder(e.self).GetName()).GetReport()
 	isShortOfMemory := own.GetMemoryShortage() != nil || len(own.GetThrottledTenants()) > 0
-	for _, key := range e.moves.due(now, isBackfillRunning(healths) && !isShortOfMemory) {
+	for _, key := range e.moves.due(now, isCopyingRunning(healths) && !isShortOfMemory) {
 		if ctx.Err() != nil {
 			return
 		}
@@ -123,9 +123,9 @@ func (e *Evictor) check(ctx context.Context, now time.Time) {
 	}
 }
 
-// isBackfillRunning reports whether any member is copying samples, and may thus read this node's heads. An eviction
+// isCopyingRunning reports whether any member is copying samples, and may thus read this node's heads. An eviction
 // waits for such a reader. Meanwhile, the tenant's queries are paused, and no repair on this node yields to writes.
-func isBackfillRunning(healths []*clusterpb.Health) bool {
+func isCopyingRunning(healths []*clusterpb.Health) bool {
 	timeout := health.ContactTimeout(healths...)
 	return slices.ContainsFunc(healths, func(h *clusterpb.Health) bool {
 		repair := h.GetReport().GetRepair()

@@ -9,7 +9,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// A backfill can take hours. Moved series must not fill the memory meanwhile.
+// Copying can take hours. Moved series must not fill the memory meanwhile.
 func TestANodeThatIsShortOfMemoryEvictsDuringABackfill(t *testing.T) {
 	for name, c := range map[string]struct {
 		report *clusterpb.Report
