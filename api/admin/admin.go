@@ -101,9 +101,9 @@ type Config struct {
 	TenantSeries func(ctx context.Context, ids []string) (series map[string]int64, missing []string)
 	// CountSeries counts the series for the dry run of a deletion. If it is nil, nothing is counted.
 	CountSeries SeriesCounter
-	// RetentionSizes measures a tenant's recent samples for each rule of a list, and returns the members that did not
+	// RetentionSizes measures a tenant's recent samples for each entry of a list, and returns the members that did not
 	// respond. It may be nil.
-	RetentionSizes func(ctx context.Context, tenant string, list *clusterpb.SeriesRetention) (sizes []RuleSizes, missing []string)
+	RetentionSizes func(ctx context.Context, tenant string, list *clusterpb.SeriesRetention) (sizes []EntrySizes, missing []string)
 	// GuessesNames reports whether a tenant's blocks that overlap [mint, maxt] may not record their written
 	// label names. Nil means false.
 	GuessesNames func(tenant string, mint, maxt int64) bool

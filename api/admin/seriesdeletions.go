@@ -35,7 +35,7 @@ type SeriesDeletion struct {
 	Final          string `json:"final"`
 	ErasedOnNodes  string `json:"erased_on_nodes,omitempty"`
 	ErasedInBucket string `json:"erased_in_bucket,omitempty"`
-	// SeriesRetention is the keep of the rule whose step the deletion is. It is omitted for an operator's deletion.
+	// SeriesRetention is the keep of the entry whose step the deletion is. It is omitted for an operator's deletion.
 	SeriesRetention *duration `json:"series_retention,omitempty"`
 	// WaitsFor describes each member that has not erased a final deletion.
 	WaitsFor []string `json:"waits_for,omitempty"`

@@ -16,32 +16,32 @@ import (
 	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
-// RetentionRule is the API representation of a rule of series_retention.
-type RetentionRule struct {
-	// Match is omitted in a rule for all other series.
+// RetentionEntry is the API representation of an entry of series_retention.
+type RetentionEntry struct {
+	// Match is omitted in an entry for all other series.
 	Match *string   `json:"match,omitempty"`
 	Keep  *duration `json:"keep"`
 }
 
-func retentionRulesOf(list *clusterpb.SeriesRetention) (rules []RetentionRule) {
+func retentionEntriesOf(list *clusterpb.SeriesRetention) (entries []RetentionEntry) {
 	for _, r := range list.GetRules() {
-		rule := RetentionRule{Keep: new(durationOf(r.GetKeepMs()))}
+		entry := RetentionEntry{Keep: new(durationOf(r.GetKeepMs()))}
 		if r.GetMatch() != nil {
-			rule.Match = new(state.SelectorText(r.GetMatch()))
+			entry.Match = new(state.SelectorText(r.GetMatch()))
 		}
-		rules = append(rules, rule)
+		entries = append(entries, entry)
 	}
-	return rules
+	return entries
 }
 
-// setSeriesRetention adds the rules to a spec. An empty list is like none.
-func setSeriesRetention(spec *clusterpb.TenantSpec, rules []RetentionRule) error {
-	if len(rules) == 0 {
+// setSeriesRetention adds the entries to a spec. An empty list is like none.
+func setSeriesRetention(spec *clusterpb.TenantSpec, entries []RetentionEntry) error {
+	if len(entries) == 0 {
 		return nil
 	}
 	spec.SeriesRetention = &clusterpb.SeriesRetention{}
-	for i, r := range rules[:min(len(rules), state.MaxRetentionRules+1)] { // State.Apply refuses too many rules
-		field := state.RetentionRuleField(i)
+	for i, r := range entries[:min(len(entries), state.MaxRetentionEntries+1)] { // State.Apply refuses too many entries
+		field := state.RetentionEntryField(i)
 		if r.Keep == nil {
 			return bad(field+".keep", "%s has no keep: give a duration such as 90d", field)
 		}
@@ -49,13 +49,13 @@ func setSeriesRetention(spec *clusterpb.TenantSpec, rules []RetentionRule) error
 		if err != nil {
 			return err
 		}
-		rule := &clusterpb.SeriesRetentionRule{KeepMs: *keep}
+		entry := &clusterpb.SeriesRetentionRule{KeepMs: *keep}
 		if r.Match != nil {
-			if rule.Match, err = seriesretention.ParseMatch(*r.Match); err != nil {
+			if entry.Match, err = seriesretention.ParseMatch(*r.Match); err != nil {
 				return bad(field+".match", "%s.match: %v", field, err)
 			}
 		}
-		spec.SeriesRetention.Rules = append(spec.SeriesRetention.Rules, rule)
+		spec.SeriesRetention.Rules = append(spec.SeriesRetention.Rules, entry)
 	}
 	return nil
 }
@@ -82,9 +82,9 @@ func (a *api) checkSeriesRetention(put *clusterpb.PutTenant) error {
 	added := exported.Names{settings.GetTenantLabel(), settings.GetReplicaLabel()}
 	limit, limitField := a.retentionLimit(st, &clusterpb.Tenant{Spec: put.GetSpec()})
 	for i, r := range list.GetRules() {
-		field := state.RetentionRuleField(i)
+		field := state.RetentionEntryField(i)
 		if state.ShorterRetention(limit, r.GetKeepMs()) && r.GetKeepMs() != 0 {
-			return bad(field+".keep", "%s.keep is %s, but the tenant keeps samples for only %s, and rules can only shorten that: raise %s too",
+			return bad(field+".keep", "%s.keep is %s, but the tenant keeps samples for only %s, and entries can only shorten that: raise %s too",
 				field, durationOf(r.GetKeepMs()), durationOf(limit), limitField)
 		}
 		for _, m := range r.GetMatch().GetMatchers() {
@@ -98,26 +98,26 @@ func (a *api) checkSeriesRetention(put *clusterpb.PutTenant) error {
 
 // SeriesRetentionEffect describes a tenant's series_retention after a change or a dry run.
 type SeriesRetentionEffect struct {
-	Rules []RuleEffect `json:"rules"`
+	Entries []EntryEffect `json:"rules"`
 	// Unmatched counts the series that keep the tenant's retention. It is omitted if counting has failed.
 	Unmatched *int64 `json:"unmatched_series,omitempty"`
 	// Until is set if the list shortens the life of some series. No sample is erased before that time.
 	Until string `json:"until,omitempty"`
 }
 
-// RuleEffect describes one rule of a SeriesRetentionEffect.
-type RuleEffect struct {
-	RetentionRule
-	// Cutoff is the time before which the rule's samples have expired.
+// EntryEffect describes one entry of a SeriesRetentionEffect.
+type EntryEffect struct {
+	RetentionEntry
+	// Cutoff is the time before which the entry's samples have expired.
 	Cutoff string `json:"cutoff"`
-	// Series counts the stored series whose first match is this rule. It is omitted if counting has failed.
+	// Series counts the stored series whose first match is this entry. It is omitted if counting has failed.
 	Series *int64 `json:"series,omitempty"`
 	// Metrics counts the metric names of these series. Only a dry run sets it, BytesPerDay and Largest.
 	Metrics int `json:"metrics,omitempty"`
 	// BytesPerDay is the size of their recent samples, for one replica.
 	BytesPerDay int64 `json:"bytes_per_day,omitempty"`
 	// Largest is in descending order of bytes, and then of series.
-	Largest []RuleMetric `json:"largest_metrics,omitempty"`
+	Largest []EntryMetric `json:"largest_metrics,omitempty"`
 	// RecordingRules names the rules whose results may fall to this catch-all while other series are kept longer.
 	RecordingRules []string `json:"recording_rules,omitempty"`
 }
@@ -132,7 +132,7 @@ func (a *api) seriesRetentionEffect(r *http.Request, st, next *state.State, id s
 	w := warnings{subject: "tenant " + id + ": "}
 	limit, limitField := a.retentionLimit(next, is)
 	if i := slices.IndexFunc(list.GetRules(), func(r *clusterpb.SeriesRetentionRule) bool { return state.ShorterRetention(limit, r.GetKeepMs()) }); i >= 0 {
-		w.addf("%s keeps its series for only %s, because %s is shorter than its keep", state.RetentionRuleField(i), durationOf(limit), limitField)
+		w.addf("%s keeps its series for only %s, because %s is shorter than its keep", state.RetentionEntryField(i), durationOf(limit), limitField)
 	}
 	dry, _ := isDryRun(r) // the caller reports an invalid value
 	isCheck := dry && proto.Equal(was.GetSpec(), is.GetSpec())
@@ -140,17 +140,17 @@ func (a *api) seriesRetentionEffect(r *http.Request, st, next *state.State, id s
 		return nil, w.lines
 	}
 	out := &SeriesRetentionEffect{Until: timeText(is.GetSeriesRetentionChange().GetUntilMs())}
-	for i, rule := range retentionRulesOf(list) {
-		out.Rules = append(out.Rules, RuleEffect{RetentionRule: rule, Cutoff: state.TimeText(state.ExpiryCutoff(list.GetRules()[i].GetKeepMs(), now))})
+	for i, entry := range retentionEntriesOf(list) {
+		out.Entries = append(out.Entries, EntryEffect{RetentionEntry: entry, Cutoff: state.TimeText(state.ExpiryCutoff(list.GetRules()[i].GetKeepMs(), now))})
 	}
 	var stored seriesretention.SeriesCounts
 	if was != nil {
-		stored = a.previewRules(r, &w, is, out)
+		stored = a.previewEntries(r, &w, is, out)
 	}
 	policy := seriesretention.NewPolicy(is, limit)
 	caught := policy.CaughtRules(next.RuleFiles(id), stored)
 	for i, c := range caught {
-		out.Rules[i].RecordingRules = slices.Concat(c.Certain, c.Possible)
+		out.Entries[i].RecordingRules = slices.Concat(c.Certain, c.Possible)
 	}
 	w.add(policy.CaughtWarnings(caught))
 	w.add(seriesretention.Compile(is).ReachWarnings(next.RuleFiles(id)))
@@ -171,7 +171,7 @@ func undoText(id string, change *clusterpb.SeriesRetentionChange) string {
 func undoCommand(id string, change *clusterpb.SeriesRetentionChange) string {
 	list := "default"
 	if change.GetFormer() != nil {
-		text, _ := json.Marshal(retentionRulesOf(change.GetFormer())) // strings cannot fail
+		text, _ := json.Marshal(retentionEntriesOf(change.GetFormer())) // strings cannot fail
 		list = shell.Word(string(text))
 	}
 	return "muster tenant set " + shell.Word(id) + " --series-retention " + list

@@ -17,7 +17,7 @@ type Tenant struct {
 	State string `json:"state"`
 	specObject
 	// SeriesRetention is omitted while it is empty, because older clients refuse the field.
-	SeriesRetention []RetentionRule `json:"series_retention,omitempty"`
+	SeriesRetention []RetentionEntry `json:"series_retention,omitempty"`
 
 	Ring    string `json:"ring"`
 	Version uint64 `json:"version"`
@@ -56,7 +56,7 @@ type specObject struct {
 
 func tenantOf(st *state.State, t *clusterpb.Tenant) object {
 	o := Tenant{ID: t.GetId(), State: state.TenantStateText(t.GetState()), specObject: specOf(t.GetSpec()), Version: t.GetVersion(), provenance: provenanceOf(t)}
-	o.SeriesRetention = retentionRulesOf(t.GetSpec().GetSeriesRetention())
+	o.SeriesRetention = retentionEntriesOf(t.GetSpec().GetSeriesRetention())
 	if ring := st.RingByID(t.GetRoute().GetRing()); ring != nil {
 		o.Ring = ring.Spec.GetName()
 	}

@@ -47,8 +47,8 @@ func (a *api) tenantWarnings(next *state.State, id string, o Tenant) []string {
 	w, t := warnings{subject: "tenant " + id + ": "}, next.Tenant(id)
 	config := next.TenantConfig(t)
 	a.checkSpec(&w, o.specObject, config)
-	for i, rule := range o.SeriesRetention {
-		w.checkDuration(state.RetentionRuleField(i)+".keep", rule.Keep, usertext.Long)
+	for i, entry := range o.SeriesRetention {
+		w.checkDuration(state.RetentionEntryField(i)+".keep", entry.Keep, usertext.Long)
 	}
 	if o.Rules != nil && o.Rules.Alertmanager != nil {
 		a.checkAlertmanager(&w, next, id)

@@ -14,7 +14,7 @@ func ShortenedText(change *clusterpb.SeriesRetentionChange) string {
 	if change.GetRestored() {
 		cause = "the cluster has been restored, and its series_retention may be outdated"
 	}
-	return fmt.Sprintf("%s: samples before a rule's cutoff are hidden, and are erased for good after %s", cause, state.TimeText(change.GetUntilMs()))
+	return fmt.Sprintf("%s: samples before an entry's cutoff are hidden, and are erased for good after %s", cause, state.TimeText(change.GetUntilMs()))
 }
 
 // ShortenedTenants returns the tenants whose series_retention has a change that can still be undone.

@@ -5,6 +5,7 @@ import (
 	"html/template"
 	"io/fs"
 	"path"
+	"regexp"
 	"strings"
 	"unicode"
 
@@ -20,6 +21,9 @@ const (
 	// repository serves the files that are outside the manual, such as source code.
 	repository = "https://github.com/muster-metrics/muster/blob/main/"
 )
+
+// formerAnchor matches a paragraph that keeps the anchor of a renamed heading, so that released links still work.
+var formerAnchor = regexp.MustCompile(`^<a id="([\w-]+)"></a>$`)
 
 // book is the parsed manual.
 type book struct {
@@ -95,13 +99,18 @@ func readBook(files fs.FS) (*book, error) {
 	return b, nil
 }
 
-// parsePage renders a page, and divides it into sections. HTML in the source is omitted.
+// parsePage renders a page, and divides it into sections. HTML in the source is omitted, except for a formerAnchor.
 func parsePage(name string, source []byte) (*page, error) {
 	markdown := goldmark.New(goldmark.WithExtensions(extension.Table))
 	root := markdown.Parser().Parse(text.NewReader(source))
 	p := &page{Path: name}
 	current := &section{} // collects any content above the title
 	for n := root.FirstChild(); n != nil; n = n.NextSibling() {
+		if m := formerAnchor.FindSubmatch(n.Lines().Value(source)); m != nil && n.Kind() == ast.KindParagraph {
+			n.RemoveChildren(n)
+			n.SetAttributeString("id", m[1])
+			continue
+		}
 		content := plainText(n, source)
 		if h, ok := n.(*ast.Heading); ok {
 			current = &section{Page: p, Heading: content, Anchor: anchorOf(content), Level: h.Level}

@@ -58,6 +58,12 @@ func TestEveryLinkAndMessageLeadsToItsSection(t *testing.T) {
 	}
 }
 
+func TestRenamedHeadingsKeepTheirFormerAnchors(t *testing.T) {
+	for name, anchor := range map[string]string{"safeguards.md": "backfill", "series-retention.md": "rules"} {
+		require.Contains(t, string(theBook(t).pages[name].HTML), `<p id="`+anchor+`"></p>`+"\n<h2")
+	}
+}
+
 // collectLinks adds a page's anchors to exists, and the targets of its relative links to wanted.
 func collectLinks(t *testing.T, name string, source []byte, exists map[string]bool, wanted map[string]string) {
 	if !strings.HasPrefix(name, "docs/") {

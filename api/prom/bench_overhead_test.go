@@ -71,7 +71,7 @@ func BenchmarkTrackingOfMetrics(b *testing.B) {
 	})
 }
 
-// BenchmarkSeriesRetention compares a tenant without a list to one with a final and a pending step of ten rules.
+// BenchmarkSeriesRetention compares a tenant without a list to one with a final and a pending step of ten entries.
 func BenchmarkSeriesRetention(b *testing.B) {
 	c := newTestCluster(b, 1, 1)
 	keys, all := map[bool]tsdb.Key{false: c.AddTenant("plain"), true: c.AddTenant("listed")}, scrapeSeries()

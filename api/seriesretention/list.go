@@ -1,5 +1,5 @@
-// Package seriesretention parses the selectors of a tenant's series_retention, and finds the rules that apply to a series
-// or to the selectors of a recording or alerting rule. It also predicts which changes move series to a shorter rule, or
+// Package seriesretention parses the selectors of a tenant's series_retention, and finds the entries that apply to a series
+// or to the selectors of a recording or alerting rule. It also predicts which changes move series to a shorter entry, or
 // entry, of the list. Package state turns the list into deletions.
 package seriesretention
 
@@ -24,7 +24,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb/budget"
 )
 
-// ParseMatch parses the selector of a rule. The result has the metric name first, so that its text is canonical.
+// ParseMatch parses the selector of an entry. The result has the metric name first, so that its text is canonical.
 func ParseMatch(text string) (*clusterpb.SeriesSelector, error) {
 	const advice = "omit match to select all other series"
 	if strings.TrimSpace(text) == "" {
@@ -55,42 +55,42 @@ func ParseMatch(text string) (*clusterpb.SeriesSelector, error) {
 	return &clusterpb.SeriesSelector{Matchers: append(names, others...)}, nil
 }
 
-// Rule is a compiled rule. A catch-all has no matchers.
-type Rule struct {
+// Entry is a compiled entry of series_retention. A catch-all has no matchers.
+type Entry struct {
 	Matchers []*labels.Matcher
 	Keep     time.Duration
 }
 
 // List is a compiled series_retention.
-type List []Rule
+type List []Entry
 
 // Compile compiles a tenant's list. A pattern that this release cannot compile matches nothing.
 func Compile(t *clusterpb.Tenant) (list List) {
 	for _, r := range t.GetSpec().GetSeriesRetention().GetRules() {
-		rule := Rule{Keep: time.Duration(r.GetKeepMs()) * time.Millisecond}
+		entry := Entry{Keep: time.Duration(r.GetKeepMs()) * time.Millisecond}
 		for _, m := range r.GetMatch().GetMatchers() {
 			one, err := labels.NewMatcher(labels.MatchType(m.GetType()), m.GetName(), m.GetValue())
 			if err != nil {
 				one = labels.MustNewMatcher(labels.MatchNotRegexp, m.GetName(), ".*")
 			}
-			rule.Matchers = append(rule.Matchers, one)
+			entry.Matchers = append(entry.Matchers, one)
 		}
-		list = append(list, rule)
+		list = append(list, entry)
 	}
 	return list
 }
 
-// FirstMatch returns the index of the rule that applies to a series, or -1.
+// FirstMatch returns the index of the entry that applies to a series, or -1.
 func (l List) FirstMatch(ls labels.Labels) int {
-	return slices.IndexFunc(l, func(r Rule) bool {
+	return slices.IndexFunc(l, func(r Entry) bool {
 		return !slices.ContainsFunc(r.Matchers, func(m *labels.Matcher) bool { return !m.Matches(ls.Get(m.Name)) })
 	})
 }
 
-// Overlap reports whether a rule's matchers may match some series of a selector, and whether they are known to match all.
-func Overlap(selector, rule []*labels.Matcher) (some, all bool) {
+// Overlap reports whether an entry's matchers may match some series of a selector, and whether they are known to match all.
+func Overlap(selector, entry []*labels.Matcher) (some, all bool) {
 	all = true
-	for _, m := range rule {
+	for _, m := range entry {
 		implied := m.Type == labels.MatchRegexp && m.Value == ".*"
 		for _, own := range selector {
 			if own.Name != m.Name {
@@ -109,7 +109,7 @@ func Overlap(selector, rule []*labels.Matcher) (some, all bool) {
 	return true, all
 }
 
-// shortest returns the index of the rule with the shortest keep that may apply to a series of a selector, or -1.
+// shortest returns the index of the entry with the shortest keep that may apply to a series of a selector, or -1.
 func (l List) shortest(selector []*labels.Matcher) int {
 	found := -1
 	for i, r := range l {
@@ -146,7 +146,7 @@ func (l List) ReachWarnings(files []*clusterpb.RuleFile) (warnings []string) {
 		if len(readers) > 0 {
 			slices.Sort(readers)
 			warnings = append(warnings, fmt.Sprintf("%s keeps its series for %s, but these rules read further back, and would miss the expired samples of any such series: %s; raise its keep, or read a recorded series",
-				state.RetentionRuleField(i), model.Duration(l[i].Keep), state.ShortList(slices.Compact(readers))))
+				state.RetentionEntryField(i), model.Duration(l[i].Keep), state.ShortList(slices.Compact(readers))))
 		}
 	}
 	return warnings

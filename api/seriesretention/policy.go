@@ -17,7 +17,7 @@ const unlimited = time.Duration(math.MaxInt64)
 
 // A Policy is a tenant's list together with its retention, so that an entry applies to every series.
 type Policy struct {
-	// entries has the rules of the list, and then the tenant's retention. No keep exceeds that retention.
+	// entries has the list, and then the tenant's retention. No keep exceeds that retention.
 	entries List
 }
 
@@ -27,7 +27,7 @@ func NewPolicy(t *clusterpb.Tenant, limitMs int64) Policy {
 	if limitMs > 0 {
 		limit = time.Duration(limitMs) * time.Millisecond
 	}
-	entries := append(Compile(t), Rule{Keep: limit})
+	entries := append(Compile(t), Entry{Keep: limit})
 	for i := range entries {
 		entries[i].Keep = min(entries[i].Keep, limit)
 	}
@@ -69,7 +69,7 @@ func (p Policy) labelNames() (names []string) {
 
 // describe names an entry with its keep.
 func (p Policy) describe(i int) string {
-	name := state.RetentionRuleField(i)
+	name := state.RetentionEntryField(i)
 	if i == len(p.entries)-1 {
 		name = "the tenant's retention"
 	}

@@ -15,19 +15,19 @@ import (
 func policyOf(t *testing.T, entries ...string) Policy {
 	list := &clusterpb.SeriesRetention{}
 	for _, text := range entries {
-		rule := &clusterpb.SeriesRetentionRule{}
+		entry := &clusterpb.SeriesRetentionRule{}
 		match, days, hasMatch := strings.Cut(text, " ")
 		var err error
 		if hasMatch {
-			rule.Match, err = ParseMatch(match)
+			entry.Match, err = ParseMatch(match)
 			require.NoError(t, err)
 		} else {
 			days = text
 		}
-		_, err = fmt.Sscan(days, &rule.KeepMs)
+		_, err = fmt.Sscan(days, &entry.KeepMs)
 		require.NoError(t, err)
-		rule.KeepMs *= state.Day
-		list.Rules = append(list.Rules, rule)
+		entry.KeepMs *= state.Day
+		list.Rules = append(list.Rules, entry)
 	}
 	return NewPolicy(&clusterpb.Tenant{Spec: &clusterpb.TenantSpec{SeriesRetention: list}}, 5*365*state.Day)
 }

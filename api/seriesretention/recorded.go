@@ -24,8 +24,8 @@ const maxNamedRules = 50
 // unlistedSeries is a series that no list names. An entry that matches it is a catch-all, like {__name__!~".+:.+"}.
 var unlistedSeries = labels.FromStrings(model.MetricNameLabel, "unlisted_metric")
 
-// SeriesCounts has, for each rule of a list, the number of stored series by metric name. A last element may hold the
-// series that match no rule.
+// SeriesCounts has, for each entry of a list, the number of stored series by metric name. A last element may hold the
+// series that match no entry.
 type SeriesCounts []map[string]int64
 
 // Caught names the recording rules whose results fall to a catch-all. The names are sorted and unique.
@@ -73,7 +73,7 @@ func (p Policy) CaughtWarnings(caught []Caught) (warnings []string) {
 	add := func(i int, names []string, results string) {
 		if len(names) > 0 {
 			warnings = append(warnings, fmt.Sprintf("%s keeps %s for only %s, while other series stay for %s: %s; to keep them longer, match them in an earlier entry of the list",
-				state.RetentionRuleField(i), results, keepText(p.entries[i].Keep), keepText(p.longestOfAll()), ruleNames(names)))
+				state.RetentionEntryField(i), results, keepText(p.entries[i].Keep), keepText(p.longestOfAll()), ruleNames(names)))
 		}
 	}
 	for i, c := range caught {

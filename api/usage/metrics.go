@@ -71,7 +71,7 @@ type metricsQuery struct {
 }
 
 type metricsAnswer struct {
-	// Sizes has 1 plus the index of the first matching rule of series_retention as a series' class.
+	// Sizes has 1 plus the index of the first matching entry of series_retention as a series' class.
 	Sizes     tsdb.MetricSizes
 	Truncated bool
 	// Uses is nil if the member does not know since when it has recorded all queries.
@@ -195,8 +195,8 @@ func (s *metricSum) metric(list seriesretention.List) Metric {
 		Name: s.Name, Series: s.Series, BytesPerDay: int64(math.Round(s.bytesPerDay)),
 		BytesPerSample: math.Round(100*float64(s.Bytes)/float64(max(s.Samples, 1))) / 100, Keep: []string{},
 	}
-	for i, rule := range list {
-		if keep := model.Duration(rule.Keep).String(); s.Classes&(2<<i) != 0 && !slices.Contains(m.Keep, keep) {
+	for i, entry := range list {
+		if keep := model.Duration(entry.Keep).String(); s.Classes&(2<<i) != 0 && !slices.Contains(m.Keep, keep) {
 			m.Keep = append(m.Keep, keep)
 		}
 	}

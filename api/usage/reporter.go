@@ -80,7 +80,7 @@ type Reporter struct {
 	// operators and for tenants respectively.
 	cardinality, ownCardinality fanout.Call[cardinalityQuery, *cardinality]
 	metrics, ownMetrics         fanout.Call[metricsQuery, metricsAnswer]
-	retention                   fanout.Call[retentionQuery, []admin.RuleSizes]
+	retention                   fanout.Call[retentionQuery, []admin.EntrySizes]
 }
 
 // New returns a Reporter and registers the handlers through which other members request this node's

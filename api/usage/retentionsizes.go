@@ -12,8 +12,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// maxSizesPerRule limits the metrics that a member reports for one rule of series_retention. The smallest are left out.
-const maxSizesPerRule = 1000
+// maxSizesPerEntry limits the metrics that a member reports for one entry of series_retention. The smallest are left out.
+const maxSizesPerEntry = 1000
 
 type retentionQuery struct {
 	moment
@@ -22,12 +22,12 @@ type retentionQuery struct {
 	List []byte
 }
 
-// RetentionSizes measures a tenant's recent samples by the first matching rule of a list. It also returns the members
+// RetentionSizes measures a tenant's recent samples by the first matching entry of a list. It also returns the members
 // that did not respond, which include members of releases that lack this request.
-func (r *Reporter) RetentionSizes(ctx context.Context, tenant string, list *clusterpb.SeriesRetention) (sizes []admin.RuleSizes, missing []string) {
+func (r *Reporter) RetentionSizes(ctx context.Context, tenant string, list *clusterpb.SeriesRetention) (sizes []admin.EntrySizes, missing []string) {
 	encoded, _ := list.MarshalVT() // the message has no field that can fail
 	answers, missing := r.retention.DoTogether(ctx, func(answering []string) retentionQuery { return retentionQuery{r.moment(answering), tenant, encoded} })
-	sizes = newRuleSizes(list)
+	sizes = newEntrySizes(list)
 	for _, a := range answers {
 		for i, part := range a.Body[:min(len(a.Body), len(sizes))] {
 			sizes[i].Total += part.Total
@@ -39,15 +39,15 @@ func (r *Reporter) RetentionSizes(ctx context.Context, tenant string, list *clus
 	return sizes, missing
 }
 
-func newRuleSizes(list *clusterpb.SeriesRetention) []admin.RuleSizes {
-	sizes := make([]admin.RuleSizes, len(list.GetRules()))
+func newEntrySizes(list *clusterpb.SeriesRetention) []admin.EntrySizes {
+	sizes := make([]admin.EntrySizes, len(list.GetRules()))
 	for i := range sizes {
 		sizes[i].Metrics = map[string]float64{}
 	}
 	return sizes
 }
 
-func (r *Reporter) localRetentionSizes(ctx context.Context, q retentionQuery) ([]admin.RuleSizes, error) {
+func (r *Reporter) localRetentionSizes(ctx context.Context, q retentionQuery) ([]admin.EntrySizes, error) {
 	spec := &clusterpb.TenantSpec{SeriesRetention: &clusterpb.SeriesRetention{}}
 	if err := spec.SeriesRetention.UnmarshalVT(q.List); err != nil {
 		return nil, err
@@ -68,7 +68,7 @@ func (r *Reporter) localRetentionSizes(ctx context.Context, q retentionQuery) ([
 		return nil, err
 	}
 	perDay := float64(state.Day) / float64(max(measured.EndMs-measured.StartMs, 1))
-	sizes := newRuleSizes(spec.SeriesRetention)
+	sizes := newEntrySizes(spec.SeriesRetention)
 	for i := range sizes {
 		all := sizes[i].Metrics
 		for _, m := range measured.Metrics {
@@ -78,7 +78,7 @@ func (r *Reporter) localRetentionSizes(ctx context.Context, q retentionQuery) ([
 			}
 		}
 		names := slices.SortedFunc(maps.Keys(all), func(a, b string) int { return cmp.Compare(all[b], all[a]) })
-		for _, name := range names[min(len(names), maxSizesPerRule):] {
+		for _, name := range names[min(len(names), maxSizesPerEntry):] {
 			delete(all, name)
 		}
 	}

@@ -20,7 +20,7 @@ import (
 )
 
 // Watermarks persists in a file how far this store has copied the epochs that it is assigned to
-// copy. If the file is lost, the store no longer counts as a copy of any copied epoch, and
+// copy. If the file is lost, the store no longer counts as a copy of any such epoch, and
 // compares all of them again.
 type Watermarks struct {
 	file   string

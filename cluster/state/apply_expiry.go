@@ -10,16 +10,16 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// An expiry is a deletion of series that one rule of series_retention makes: a step. It has no start, and ends before
-// the rule's cutoff. EndDeletionDelays adds the steps and makes them final, and the leader proposes that command
+// An expiry is a deletion of series that one entry of series_retention makes: a step. It has no start, and ends before
+// the entry's cutoff. EndDeletionDelays adds the steps and makes them final, and the leader proposes that command
 // only while the members' clocks agree. Each transition is one command, so a crash leaves no partial state.
 //
-//   - A record's end never moves. A rule has at most one pending step.
+//   - A record's end never moves. An entry has at most one pending step.
 //   - A change of the list removes all pending steps, and a step becomes final only if the list and the time still imply it.
 //   - No step becomes final while the tenant has a SeriesRetentionChange, or another instance of the cluster uses the bucket.
 //   - A delay that has ended long ago starts again: the cluster was not running, and may have been restored from a backup.
 //   - A final step stays until other final steps cover it, or an operator forgets it after a change of the list.
-//   - Except after a SeriesRetentionChange, a rule advances at most once a day, by one step and the deletion delay.
+//   - Except after a SeriesRetentionChange, an entry advances at most once a day, by one step and the deletion delay.
 //     This bounds the damage if all clocks are wrong.
 
 const (
@@ -54,12 +54,12 @@ func RevisionWithoutSteps(all *clusterpb.SeriesDeletions) uint64 {
 	return all.GetRevision()
 }
 
-func (r ExpiryRule) hasStep(d *clusterpb.SeriesDeletion) bool {
+func (r ExpiryEntry) hasStep(d *clusterpb.SeriesDeletion) bool {
 	return d.GetKeepMs() == r.KeepMs && slices.EqualFunc(d.GetSelectors(), r.Selectors, func(a, b *clusterpb.SeriesSelector) bool { return proto.Equal(a, b) })
 }
 
-func isStepOf(rules []ExpiryRule, d *clusterpb.SeriesDeletion) bool {
-	return slices.ContainsFunc(rules, func(r ExpiryRule) bool { return r.hasStep(d) })
+func isStepOf(entries []ExpiryEntry, d *clusterpb.SeriesDeletion) bool {
+	return slices.ContainsFunc(entries, func(r ExpiryEntry) bool { return r.hasStep(d) })
 }
 
 // lastStep returns the final expiry up to whose end all series of the selectors have expired, or nil.
@@ -213,10 +213,10 @@ func (s *State) planExpiry(t *clusterpb.Tenant, now int64) func(*edit, *clusterp
 	if t.GetSpec().GetSeriesRetention() == nil {
 		return nil
 	}
-	rules := ExpiryRules(t.GetSpec().GetSeriesRetention())
+	entries := ExpiryEntries(t.GetSpec().GetSeriesRetention())
 	records, change := t.GetDeletions().GetRecords(), t.GetSeriesRetentionChange()
 	isUnfounded := func(d *clusterpb.SeriesDeletion) bool {
-		return isPendingExpiry(d) && (d.GetCreatedMs() > now+maxAhead || d.GetEndMs() >= ExpiryCutoff(d.GetKeepMs(), now) || !isStepOf(rules, d))
+		return isPendingExpiry(d) && (d.GetCreatedMs() > now+maxAhead || d.GetEndMs() >= ExpiryCutoff(d.GetKeepMs(), now) || !isStepOf(entries, d))
 	}
 	isOverdue := func(d *clusterpb.SeriesDeletion) bool { return isPendingExpiry(d) && d.GetFinalMs() < now-maxOverdue }
 	switch {
@@ -227,7 +227,7 @@ func (s *State) planExpiry(t *clusterpb.Tenant, now int64) func(*edit, *clusterp
 	case slices.ContainsFunc(records, isUnfounded):
 		return func(e *edit, next *clusterpb.Tenant) { e.removeDeletions(next, isUnfounded) }
 	}
-	for _, r := range rules {
+	for _, r := range entries {
 		if end, due := s.nextStep(t, r, now); due {
 			return func(e *edit, next *clusterpb.Tenant) { e.addStep(next, r, end) }
 		}
@@ -239,8 +239,8 @@ func (s *State) planExpiry(t *clusterpb.Tenant, now int64) func(*edit, *clusterp
 	return func(e *edit, next *clusterpb.Tenant) { e.finalizeSteps(next, isDue) }
 }
 
-// nextStep returns the end of the step that a rule needs now, if any.
-func (s *State) nextStep(t *clusterpb.Tenant, r ExpiryRule, now int64) (end int64, due bool) {
+// nextStep returns the end of the step that an entry needs now, if any.
+func (s *State) nextStep(t *clusterpb.Tenant, r ExpiryEntry, now int64) (end int64, due bool) {
 	records := t.GetDeletions().GetRecords()
 	last := lastStep(records, r.Selectors)
 	var pending *clusterpb.SeriesDeletion
@@ -261,8 +261,8 @@ func (s *State) nextStep(t *clusterpb.Tenant, r ExpiryRule, now int64) (end int6
 	return end, end > last.GetEndMs() && !isRecent
 }
 
-// addStep adds a pending step to t, which replaces the rule's former pending step.
-func (e *edit) addStep(t *clusterpb.Tenant, r ExpiryRule, end int64) {
+// addStep adds a pending step to t, which replaces the entry's former pending step.
+func (e *edit) addStep(t *clusterpb.Tenant, r ExpiryEntry, end int64) {
 	after := RevisionWithoutSteps(t.GetDeletions())
 	e.removeDeletions(t, func(d *clusterpb.SeriesDeletion) bool { return d.GetFinal() == 0 && r.hasStep(d) })
 	t.Deletions.StepsAfter = after

@@ -36,7 +36,7 @@ func listInForce(t *testing.T) *history {
 	h := deletingCluster(t)
 	h.do(&clusterpb.RaiseVersion{Version: NewestVersion})
 	h.now = RoundDown(h.now, 14*Day) + 14*Day + hour
-	h.do(putList(keepRule("agg", 1000), keepRule("", 4)))
+	h.do(putList(keepEntry("agg", 1000), keepEntry("", 4)))
 	h.passTime(Day - minute)
 	require.True(t, h.warnsOfList())
 	require.Empty(t, h.stepEnds(true), "now does not skip the delay")
@@ -74,7 +74,7 @@ func TestRoutineStepsAreSilentAndReplaceTheirPredecessors(t *testing.T) {
 func TestCorrectingAListInTimeErasesNothingAndEndsTheWarning(t *testing.T) {
 	h := listInForce(t)
 	before := h.stepEnds(true)
-	h.do(putList(keepRule("typo", 1000), keepRule("", 4)))
+	h.do(putList(keepEntry("typo", 1000), keepEntry("", 4)))
 	require.True(t, h.warnsOfList())
 	h.passTime(20 * hour)
 	require.NotEmpty(t, h.stepEnds(false))
@@ -83,10 +83,10 @@ func TestCorrectingAListInTimeErasesNothingAndEndsTheWarning(t *testing.T) {
 			h.refused(clusterpb.Refusal_UNSAFE, "id", &clusterpb.ChangeDeletion{Tenant: "a", Id: d.GetId(), Action: clusterpb.ChangeDeletion_UNDO})
 		}
 	}
-	h.do(putList(keepRule("another typo", 1000), keepRule("", 4)))
+	h.do(putList(keepEntry("another typo", 1000), keepEntry("", 4)))
 	h.passTime(20 * hour)
 	require.Equal(t, before, h.stepEnds(true), "each change restarts the delay")
-	h.do(putList(keepRule("agg", 1000), keepRule("", 4)))
+	h.do(putList(keepEntry("agg", 1000), keepEntry("", 4)))
 	require.False(t, h.warnsOfList())
 	h.passTime(0)
 	h.passTime(2 * Day)
@@ -98,7 +98,7 @@ func TestCorrectingAListInTimeErasesNothingAndEndsTheWarning(t *testing.T) {
 func TestALongerOrRemovedListDoesNotWarn(t *testing.T) {
 	h := listInForce(t)
 	before := h.stepEnds(true)
-	h.do(putList(keepRule("agg", 1000), keepRule("slo", 500), keepRule("", 30)))
+	h.do(putList(keepEntry("agg", 1000), keepEntry("slo", 500), keepEntry("", 30)))
 	require.False(t, h.warnsOfList())
 	h.passTime(Day)
 	require.Equal(t, before[4], h.stepEnds(true)[4], "the former step keeps hiding its samples")

@@ -121,7 +121,7 @@ func changeDeletion(e *edit, c *clusterpb.ChangeDeletion) (uint64, *clusterpb.Re
 	next := copyOf(t)
 	all, d := next.GetDeletions(), next.Deletions.Records[i]
 	removes := c.GetAction() == clusterpb.ChangeDeletion_UNDO || c.GetAction() == clusterpb.ChangeDeletion_FORGET
-	if removes && isStepOf(ExpiryRules(t.GetSpec().GetSeriesRetention()), d) {
+	if removes && isStepOf(ExpiryEntries(t.GetSpec().GetSeriesRetention()), d) {
 		return 0, Unsafe("id", "deletion %d is a step of the series_retention of tenant %s: change that list instead", d.GetId(), t.GetId())
 	}
 	var event string

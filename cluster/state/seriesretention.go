@@ -11,13 +11,13 @@ import (
 
 // Limits on a tenant's series_retention.
 const (
-	MaxRetentionRules = 10
-	// MinKeep is the shortest keep of a rule, in milliseconds.
+	MaxRetentionEntries = 10
+	// MinKeep is the shortest keep of an entry, in milliseconds.
 	MinKeep = 2 * Day
-	// maxRuleSelectors limits the selectors that express one rule without the earlier rules.
-	maxRuleSelectors = 64
-	// maxRuleSelectorBytes limits the size of these selectors.
-	maxRuleSelectorBytes = 64 << 10
+	// maxEntrySelectors limits the selectors that express one entry without the earlier entries.
+	maxEntrySelectors = 64
+	// maxEntrySelectorBytes limits the size of these selectors.
+	maxEntrySelectorBytes = 64 << 10
 )
 
 // The steps in which samples expire, in milliseconds. They are widths of compacted blocks, so that a step cuts few blocks.
@@ -36,11 +36,11 @@ func expiryStep(keep int64) int64 {
 // RoundDown returns the highest multiple of step that is at most ms.
 func RoundDown(ms, step int64) int64 { return ms - (ms%step+step)%step }
 
-// ExpiryCutoff returns the time before which a rule with the given keep has expired samples. Times are Unix milliseconds.
+// ExpiryCutoff returns the time before which an entry with the given keep has expired samples. Times are Unix milliseconds.
 func ExpiryCutoff(keep, now int64) int64 { return RoundDown(now-keep, expiryStep(keep)) }
 
-// retentionRuleTexts describes a list in events.
-func retentionRuleTexts(list *clusterpb.SeriesRetention) (texts []string) {
+// retentionEntryTexts describes a list in events.
+func retentionEntryTexts(list *clusterpb.SeriesRetention) (texts []string) {
 	for i, r := range list.GetRules() {
 		match := "others"
 		if r.GetMatch() != nil && !isMalformed(r.GetMatch()) {
@@ -51,24 +51,24 @@ func retentionRuleTexts(list *clusterpb.SeriesRetention) (texts []string) {
 	return texts
 }
 
-// RetentionRuleField returns the name by which errors refer to the rule at an index.
-func RetentionRuleField(i int) string { return fmt.Sprintf("series_retention[%d]", i) }
+// RetentionEntryField returns the name by which errors refer to the entry at an index.
+func RetentionEntryField(i int) string { return fmt.Sprintf("series_retention[%d]", i) }
 
 // checkSeriesRetention does not compile regular expressions; see checkSelectors. prefix is "" for a tenant.
 func checkSeriesRetention(prefix string, list *clusterpb.SeriesRetention) *clusterpb.Refusal {
-	rules := list.GetRules()
+	entries := list.GetRules()
 	switch {
 	case list == nil:
 		return nil
 	case prefix != "":
 		return Invalid(prefix+"series_retention", "series_retention has no default: set it in each tenant")
-	case len(rules) == 0 || len(rules) > MaxRetentionRules:
-		return Invalid("series_retention", "series_retention has %d rules, but needs 1 to %d: join rules with a regular expression", len(rules), MaxRetentionRules)
+	case len(entries) == 0 || len(entries) > MaxRetentionEntries:
+		return Invalid("series_retention", "series_retention has %d rules, but needs 1 to %d: join rules with a regular expression", len(entries), MaxRetentionEntries)
 	}
-	for i, r := range rules {
-		field := RetentionRuleField(i)
+	for i, r := range entries {
+		field := RetentionEntryField(i)
 		switch {
-		case i > 0 && rules[i-1].GetMatch() == nil:
+		case i > 0 && entries[i-1].GetMatch() == nil:
 			return Invalid(field, "%s never applies, because it follows a rule without match: put that rule last", field)
 		case r.GetMatch() != nil && isMalformed(r.GetMatch()):
 			return Invalid(field+".match", "%s.match has no matcher: omit match to select all other series", field)
@@ -76,7 +76,7 @@ func checkSeriesRetention(prefix string, list *clusterpb.SeriesRetention) *clust
 			return Invalid(field+".match", "%s.match has more than %d bytes: use a shorter pattern", field, MaxSelectorBytes)
 		case r.GetKeepMs() < MinKeep || r.GetKeepMs() > maxRetention:
 			return Invalid(field+".keep", "%s.keep must be between 2d and 100y", field)
-		case !fitsRecord(selectorsOfRule(rules, i)):
+		case !fitsRecord(selectorsOfEntry(entries, i)):
 			return Invalid(field, "%s has too many exceptions: use fewer or shorter matchers in the earlier rules that keep their series longer", field)
 		}
 	}
@@ -84,21 +84,21 @@ func checkSeriesRetention(prefix string, list *clusterpb.SeriesRetention) *clust
 }
 
 func fitsRecord(all []*clusterpb.SeriesSelector) bool {
-	return len(all) <= maxRuleSelectors && proto.Size(&clusterpb.SeriesDeletion{Selectors: all}) <= maxRuleSelectorBytes
+	return len(all) <= maxEntrySelectors && proto.Size(&clusterpb.SeriesDeletion{Selectors: all}) <= maxEntrySelectorBytes
 }
 
-// An ExpiryRule is a rule of series_retention in a form that does not depend on the order of the rules: the shortest
-// KeepMs of the matching ExpiryRules is the keep of the first matching rule.
-type ExpiryRule struct {
+// An ExpiryEntry is an entry of series_retention in a form that does not depend on the order of the entries: the shortest
+// KeepMs of the matching ExpiryEntries is the keep of the first matching entry.
+type ExpiryEntry struct {
 	Selectors []*clusterpb.SeriesSelector
 	KeepMs    int64
 }
 
-// ExpiryRules converts a valid list, which may be nil. It omits the rules that can match no series.
-func ExpiryRules(list *clusterpb.SeriesRetention) (all []ExpiryRule) {
+// ExpiryEntries converts a valid list, which may be nil. It omits the entries that can match no series.
+func ExpiryEntries(list *clusterpb.SeriesRetention) (all []ExpiryEntry) {
 	for i, r := range list.GetRules() {
-		if selectors := selectorsOfRule(list.GetRules(), i); len(selectors) > 0 {
-			all = append(all, ExpiryRule{selectors, r.GetKeepMs()})
+		if selectors := selectorsOfEntry(list.GetRules(), i); len(selectors) > 0 {
+			all = append(all, ExpiryEntry{selectors, r.GetKeepMs()})
 		}
 	}
 	return all
@@ -107,12 +107,12 @@ func ExpiryRules(list *clusterpb.SeriesRetention) (all []ExpiryRule) {
 // everySeries is a matcher that is true for all series.
 var everySeries = &clusterpb.SeriesMatcher{Type: clusterpb.SeriesMatcher_RE, Name: "__name__", Value: ".*"}
 
-// selectorsOfRule returns selectors for the series that match the rule at an index, but no earlier rule that keeps
-// them longer. It stops once there are more than maxRuleSelectors.
-func selectorsOfRule(rules []*clusterpb.SeriesRetentionRule, i int) []*clusterpb.SeriesSelector {
-	all := []*clusterpb.SeriesSelector{{Matchers: rules[i].GetMatch().GetMatchers()}}
-	for _, earlier := range rules[:i] {
-		if earlier.GetKeepMs() <= rules[i].GetKeepMs() || len(all) > maxRuleSelectors {
+// selectorsOfEntry returns selectors for the series that match the entry at an index, but no earlier entry that keeps
+// them longer. It stops once there are more than maxEntrySelectors.
+func selectorsOfEntry(entries []*clusterpb.SeriesRetentionRule, i int) []*clusterpb.SeriesSelector {
+	all := []*clusterpb.SeriesSelector{{Matchers: entries[i].GetMatch().GetMatchers()}}
+	for _, earlier := range entries[:i] {
+		if earlier.GetKeepMs() <= entries[i].GetKeepMs() || len(all) > maxEntrySelectors {
 			continue
 		}
 		var rest []*clusterpb.SeriesSelector
@@ -170,10 +170,10 @@ func isWithin(s *clusterpb.SeriesSelector, others []*clusterpb.SeriesSelector) b
 // shortens reports whether the list next may keep some series for a shorter time than both the list former and the
 // tenant's retention, where 0 is unlimited.
 func shortens(former, next *clusterpb.SeriesRetention, retention int64) bool {
-	before := ExpiryRules(former)
-	for _, r := range ExpiryRules(next) {
+	before := ExpiryEntries(former)
+	for _, r := range ExpiryEntries(next) {
 		for _, s := range r.Selectors {
-			wasAsShort := slices.ContainsFunc(before, func(b ExpiryRule) bool { return b.KeepMs <= r.KeepMs && isWithin(s, b.Selectors) })
+			wasAsShort := slices.ContainsFunc(before, func(b ExpiryEntry) bool { return b.KeepMs <= r.KeepMs && isWithin(s, b.Selectors) })
 			if !wasAsShort && ShorterRetention(r.KeepMs, retention) {
 				return true
 			}

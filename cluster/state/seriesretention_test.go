@@ -49,7 +49,7 @@ func selects(s *clusterpb.SeriesSelector, series map[string]string) bool {
 	})
 }
 
-// firstKeep returns the keep of the first matching rule, or 0.
+// firstKeep returns the keep of the first matching entry, or 0.
 func firstKeep(list *clusterpb.SeriesRetention, series map[string]string) int64 {
 	for _, r := range list.GetRules() {
 		if selects(r.GetMatch(), series) {
@@ -64,10 +64,10 @@ func checkFirstMatch(t *testing.T, seed uint64) {
 	former, list := randomList(random), randomList(random)
 	require.Nil(t, checkSeriesRetention("", list))
 	require.False(t, shortens(list, list, 0), "%v", list)
-	rules, warns := ExpiryRules(list), shortens(former, list, 0)
+	entries, warns := ExpiryEntries(list), shortens(former, list, 0)
 	for _, series := range allLabelSets() {
 		var keep int64
-		for _, r := range rules {
+		for _, r := range entries {
 			if slices.ContainsFunc(r.Selectors, func(s *clusterpb.SeriesSelector) bool { return selects(s, series) }) && ShorterRetention(r.KeepMs, keep) {
 				keep = r.KeepMs
 			}
@@ -89,38 +89,38 @@ func FuzzFirstMatch(f *testing.F) {
 	f.Fuzz(checkFirstMatch)
 }
 
-// keepRule returns a rule for one job or, with "", for all other series.
-func keepRule(job string, days int64) *clusterpb.SeriesRetentionRule {
-	rule := &clusterpb.SeriesRetentionRule{KeepMs: days * Day}
+// keepEntry returns an entry for one job or, with "", for all other series.
+func keepEntry(job string, days int64) *clusterpb.SeriesRetentionRule {
+	entry := &clusterpb.SeriesRetentionRule{KeepMs: days * Day}
 	if job != "" {
-		rule.Match = &clusterpb.SeriesSelector{Matchers: []*clusterpb.SeriesMatcher{{Name: "job", Value: job}}}
+		entry.Match = &clusterpb.SeriesSelector{Matchers: []*clusterpb.SeriesMatcher{{Name: "job", Value: job}}}
 	}
-	return rule
+	return entry
 }
 
-func putList(rules ...*clusterpb.SeriesRetentionRule) *clusterpb.PutTenant {
+func putList(entries ...*clusterpb.SeriesRetentionRule) *clusterpb.PutTenant {
 	put := &clusterpb.PutTenant{Id: "a", Now: true, Spec: &clusterpb.TenantSpec{}}
-	if len(rules) > 0 {
-		put.Spec.SeriesRetention = &clusterpb.SeriesRetention{Rules: rules}
+	if len(entries) > 0 {
+		put.Spec.SeriesRetention = &clusterpb.SeriesRetention{Rules: entries}
 	}
 	return put
 }
 
 func TestAnInvalidListNamesItsRule(t *testing.T) {
 	h := deletingCluster(t)
-	require.Contains(t, CheckFeatures(h.state, command(putList(keepRule("", 2)))).GetMessage(), "needs cluster version 9")
+	require.Contains(t, CheckFeatures(h.state, command(putList(keepEntry("", 2)))).GetMessage(), "needs cluster version 9")
 	h.do(&clusterpb.RaiseVersion{Version: NewestVersion})
-	h.refused(clusterpb.Refusal_INVALID, "series_retention[1]", putList(keepRule("", 9), keepRule("x", 3)))
-	h.refused(clusterpb.Refusal_INVALID, "series_retention[1].keep", putList(keepRule("x", 9), keepRule("y", 1)))
-	h.refused(clusterpb.Refusal_INVALID, "series_retention", putList(slices.Repeat([]*clusterpb.SeriesRetentionRule{keepRule("x", 9)}, 11)...))
-	var rules []*clusterpb.SeriesRetentionRule
+	h.refused(clusterpb.Refusal_INVALID, "series_retention[1]", putList(keepEntry("", 9), keepEntry("x", 3)))
+	h.refused(clusterpb.Refusal_INVALID, "series_retention[1].keep", putList(keepEntry("x", 9), keepEntry("y", 1)))
+	h.refused(clusterpb.Refusal_INVALID, "series_retention", putList(slices.Repeat([]*clusterpb.SeriesRetentionRule{keepEntry("x", 9)}, 11)...))
+	var entries []*clusterpb.SeriesRetentionRule
 	for _, job := range "abcdefg" {
-		rule := keepRule(string(job), 30)
-		rule.Match.Matchers = append(rule.Match.Matchers, &clusterpb.SeriesMatcher{Name: string(job), Value: "1"})
-		rules = append(rules, rule)
+		entry := keepEntry(string(job), 30)
+		entry.Match.Matchers = append(entry.Match.Matchers, &clusterpb.SeriesMatcher{Name: string(job), Value: "1"})
+		entries = append(entries, entry)
 	}
-	h.refused(clusterpb.Refusal_INVALID, "series_retention[7]", putList(append(rules, keepRule("", 2))...))
+	h.refused(clusterpb.Refusal_INVALID, "series_retention[7]", putList(append(entries, keepEntry("", 2))...))
 	settings := copyOf(h.state.Settings())
-	settings.TenantDefaults = putList(keepRule("", 9)).GetSpec()
+	settings.TenantDefaults = putList(keepEntry("", 9)).GetSpec()
 	h.refused(clusterpb.Refusal_INVALID, "tenant_defaults.series_retention", &clusterpb.PutSettings{Settings: settings})
 }

@@ -4922,7 +4922,7 @@ func (x *ShardCount) GetShards() uint32 {
 	return 0
 }
 
-// AssignTargets adds backfill targets to closed epochs of a ring. Requires cluster version 5.
+// AssignTargets adds copy targets to closed epochs of a ring. Requires cluster version 5.
 type AssignTargets struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ring          uint64                 `protobuf:"varint,1,opt,name=ring,proto3" json:"ring,omitempty"`

@@ -591,7 +591,7 @@ type Report struct {
 	Gaps []*Gap `protobuf:"bytes,142,rep,name=gaps,proto3" json:"gaps,omitempty"`
 	// Whether the node is still replaying its tenants' WALs, and so serves none of them.
 	Replaying bool `protobuf:"varint,143,opt,name=replaying,proto3" json:"replaying,omitempty"`
-	// The store's progress as a backfill target.
+	// The store's progress as a copy target.
 	Watermarks []*Watermark `protobuf:"bytes,144,rep,name=watermarks,proto3" json:"watermarks,omitempty"`
 	// The tenants with the most samples currently refused by this node, highest first.
 	RefusedTenants []*RefusedTenant `protobuf:"bytes,150,rep,name=refused_tenants,json=refusedTenants,proto3" json:"refused_tenants,omitempty"`
@@ -3515,7 +3515,7 @@ type Repair struct {
 	LeftMs int64 `protobuf:"varint,5,opt,name=left_ms,json=leftMs,proto3" json:"left_ms,omitempty"`
 	// Why the repair is stalled; empty if it is progressing.
 	HeldUpBy string `protobuf:"bytes,6,opt,name=held_up_by,json=heldUpBy,proto3" json:"held_up_by,omitempty"`
-	// True if the node copies epochs as a backfill target, false if it fetches writes that it missed
+	// True if the node copies epochs as a target, false if it fetches writes that it missed
 	// as a replica.
 	Backfill      bool `protobuf:"varint,7,opt,name=backfill,proto3" json:"backfill,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3615,7 +3615,7 @@ type Gap struct {
 	Tenants []uint32 `protobuf:"fixed32,5,rep,packed,name=tenants,proto3" json:"tenants,omitempty"`
 	// Only in a Watermark: the target has the samples that remained after an accepted loss.
 	Salvaged bool `protobuf:"varint,6,opt,name=salvaged,proto3" json:"salvaged,omitempty"`
-	// The store has since refetched the epochs for which it is a backfill target, so its watermarks
+	// The store has since refetched the epochs for which it is a copy target, so its watermarks
 	// are valid.
 	Refetched bool `protobuf:"varint,7,opt,name=refetched,proto3" json:"refetched,omitempty"`
 	// When the store detected the latest loss in this gap, by its own clock; 0 if unknown or after a
@@ -3729,7 +3729,7 @@ func (x *Gap) GetFetched() bool {
 	return false
 }
 
-// Watermark is a backfill target's progress on the epochs of one assignment.
+// Watermark is a copy target's progress on the epochs of one assignment.
 type Watermark struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Revision of the assignment.

@@ -948,7 +948,7 @@ type Store struct {
 	// Revision at which the cluster was recreated without this store's node, which may still return;
 	// 0 if the store is not awaited.
 	Awaited uint64 `protobuf:"varint,35,opt,name=awaited,proto3" json:"awaited,omitempty"`
-	// The node was removed with --bucket-is-enough, so its replicas are not backfilled. Requires
+	// The node was removed with --bucket-is-enough, so its replicas are not copied. Requires
 	// cluster version 5.
 	BucketIsEnough bool `protobuf:"varint,36,opt,name=bucket_is_enough,json=bucketIsEnough,proto3" json:"bucket_is_enough,omitempty"`
 	unknownFields  protoimpl.UnknownFields
@@ -1508,7 +1508,7 @@ type Epoch struct {
 	// Revision at which the epoch was closed; 0 if it is still open.
 	Closed   uint64 `protobuf:"varint,8,opt,name=closed,proto3" json:"closed,omitempty"`
 	ClosedMs int64  `protobuf:"varint,9,opt,name=closed_ms,json=closedMs,proto3" json:"closed_ms,omitempty"`
-	// Backfill targets. Requires cluster version 5.
+	// Copy targets. Requires cluster version 5.
 	Targets []*Target `protobuf:"bytes,10,rep,name=targets,proto3" json:"targets,omitempty"`
 	// Stores that may have been replicas under changes that a recovery lost. Requires cluster version 6.
 	Others        []uint32 `protobuf:"varint,11,rep,packed,name=others,proto3" json:"others,omitempty"`
@@ -1948,7 +1948,7 @@ func (x *Tenant) GetSeriesRetentionVersion() uint64 {
 	return 0
 }
 
-// SeriesRetention lists how long series are kept. The first matching rule applies.
+// SeriesRetention lists how long series are kept. The first matching entry applies.
 type SeriesRetention struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Rules         []*SeriesRetentionRule `protobuf:"bytes,1,rep,name=rules,proto3" json:"rules,omitempty"`
@@ -1995,7 +1995,7 @@ func (x *SeriesRetention) GetRules() []*SeriesRetentionRule {
 
 type SeriesRetentionRule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Omitted in a last rule that matches all series.
+	// Omitted in a last entry that matches all series.
 	Match         *SeriesSelector `protobuf:"bytes,1,opt,name=match,proto3" json:"match,omitempty"`
 	KeepMs        int64           `protobuf:"varint,2,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields

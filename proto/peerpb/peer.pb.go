@@ -1315,7 +1315,7 @@ type StoreAnswer struct {
 	Gaps []*Interval `protobuf:"bytes,3,rep,name=gaps,proto3" json:"gaps,omitempty"`
 	// Revision at which the responding node became this store's custodian; 0 for its own store.
 	Custody uint64 `protobuf:"varint,25,opt,name=custody,proto3" json:"custody,omitempty"`
-	// The progress of the node's own store as a backfill target, for this tenant.
+	// The progress of the node's own store as a copy target, for this tenant.
 	Watermarks    []*TenantWatermark `protobuf:"bytes,26,rep,name=watermarks,proto3" json:"watermarks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1386,7 +1386,7 @@ func (x *StoreAnswer) GetWatermarks() []*TenantWatermark {
 	return nil
 }
 
-// TenantWatermark is a backfill target's progress on the epochs of one assignment.
+// TenantWatermark is a copy target's progress on the epochs of one assignment.
 type TenantWatermark struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Revision of the assignment.
@@ -1453,7 +1453,7 @@ type Interval struct {
 	Fetched bool `protobuf:"varint,4,opt,name=fetched,proto3" json:"fetched,omitempty"`
 	// Only in a TenantWatermark: the target has the samples that remained after an accepted loss.
 	Salvaged bool `protobuf:"varint,5,opt,name=salvaged,proto3" json:"salvaged,omitempty"`
-	// The store has since refetched the epochs for which it is a backfill target, so its watermarks
+	// The store has since refetched the epochs for which it is a copy target, so its watermarks
 	// are valid.
 	Refetched bool `protobuf:"varint,6,opt,name=refetched,proto3" json:"refetched,omitempty"`
 	// When the store detected the latest loss in this gap, by its own clock; 0 if unknown or after a

@@ -12,9 +12,9 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// retentionList is a series_retention. Its first rule overlaps the second, so that their order decides.
+// retentionList is a series_retention. Its first entry overlaps the second, so that their order decides.
 type retentionList struct {
-	label  string // of the first rule; any other than id is a typo
+	label  string // of the first entry; any other than id is a typo
 	others time.Duration
 }
 
@@ -88,7 +88,7 @@ func (x *chaos) importOldBlocks(t *tenant) {
 	require.NoError(x.t, os.RemoveAll(dir))
 }
 
-// mistypeRetentionList hands the series that are kept for ever to the next rule, and then sets the former list again.
+// mistypeRetentionList hands the series that are kept for ever to the next entry, and then sets the former list again.
 func (x *chaos) mistypeRetentionList(t *tenant) {
 	const alarm = "series_retention shortens the life"
 	typo := retentionList{"di", shortKeep}

@@ -67,7 +67,7 @@ func TestSabotageIsCaught(t *testing.T) {
 			"none", "FAILED: a cached graph from n. differs",
 		},
 		"the shortest keep applies instead of the first match": {
-			"cluster/state/seriesretention.go", "if earlier.GetKeepMs() <= rules[i].GetKeepMs() ||", "if true ||",
+			"cluster/state/seriesretention.go", "if earlier.GetKeepMs() <= entries[i].GetKeepMs() ||", "if true ||",
 			"keep", "FAILED: .* differs from the ledger: .* acknowledged samples",
 		},
 		"label lookups ignore late samples": {

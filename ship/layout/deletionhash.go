@@ -21,7 +21,7 @@ func HashJSON(values ...any) uint64 {
 }
 
 // HashIn identifies the samples that a deletion selects in a block. Its ID cannot, because two instances may use the same
-// ID. An expiry counts only up to the block's end, so that the later steps of its rule can recognize the hash.
+// ID. An expiry counts only up to the block's end, so that the later steps of its entry can recognize the hash.
 func (d Deletion) HashIn(b *catalogue.Block) uint64 {
 	end := d.EndMs
 	if d.IsExpiry() {

@@ -30,7 +30,7 @@ type Deletion struct {
 // IsExpiry reports whether the deletion is a step of series_retention.
 func (d Deletion) IsExpiry() bool { return d.KeepMs != 0 }
 
-// LossID identifies the deletion in the records of imported blocks that it has filtered. The steps of a rule share it.
+// LossID identifies the deletion in the records of imported blocks that it has filtered. The steps of an entry share it.
 func (d Deletion) LossID() uint64 {
 	if d.IsExpiry() {
 		return HashJSON(d.Selectors, d.KeepMs)
@@ -75,10 +75,10 @@ func DeletionsOf(t *clusterpb.Tenant) (all Deletions) {
 	return all
 }
 
-// ExpiringOf returns a deletion without an ID for each rule of a tenant's series_retention. It selects the samples that
-// are older than the rule's keep at a time in Unix milliseconds.
+// ExpiringOf returns a deletion without an ID for each entry of a tenant's series_retention. It selects the samples that
+// are older than the entry's keep at a time in Unix milliseconds.
 func ExpiringOf(t *clusterpb.Tenant, now int64) (all Deletions) {
-	for _, r := range state.ExpiryRules(t.GetSpec().GetSeriesRetention()) {
+	for _, r := range state.ExpiryEntries(t.GetSpec().GetSeriesRetention()) {
 		all = append(all, Deletion{Selectors: matchersOf(r.Selectors), StartMs: state.DeletionStart, EndMs: now - r.KeepMs, KeepMs: r.KeepMs})
 	}
 	return all

@@ -42,7 +42,7 @@ func (im *importRun) findHidden(before admin.ImportListing) error {
 // number first. That import has warned of an older deletion, and succeeded. Both numbers are revisions.
 func (im *importRun) failsRepeat(d layout.Deletion, first uint64) bool {
 	if d.IsExpiry() {
-		return !slices.ContainsFunc(im.listing.Expiring, func(rule layout.Deletion) bool { return rule.LossID() == d.LossID() })
+		return !slices.ContainsFunc(im.listing.Expiring, func(entry layout.Deletion) bool { return entry.LossID() == d.LossID() })
 	}
 	return d.ID > first
 }

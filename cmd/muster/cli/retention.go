@@ -78,7 +78,7 @@ func (s stdio) bucketRetention(tenant string, o admin.BucketOutcome, dryRun bool
 	s.notef("  The deletion is delayed until %s.\n  `%s%s` undoes the change; repeating it with --now deletes immediately.\n", r.Until, command, r.From)
 }
 
-// seriesRetention prints each rule's cutoff, series, largest metrics and recording rules. It prints nothing if effect is nil.
+// seriesRetention prints each entry's cutoff, series, largest metrics and recording rules. It prints nothing if effect is nil.
 func (s stdio) seriesRetention(tenant string, effect *admin.SeriesRetentionEffect) {
 	if effect == nil {
 		return
@@ -90,7 +90,7 @@ func (s stdio) seriesRetention(tenant string, effect *admin.SeriesRetentionEffec
 		return fmt.Sprint(*n)
 	}
 	var rows [][]string
-	for i, r := range effect.Rules {
+	for i, r := range effect.Entries {
 		match := "all other series"
 		if r.Match != nil {
 			match = *r.Match
@@ -98,14 +98,14 @@ func (s stdio) seriesRetention(tenant string, effect *admin.SeriesRetentionEffec
 		rows = append(rows, []string{fmt.Sprint(i), string(*r.Keep), r.Cutoff, count(r.Series), match})
 	}
 	if n := effect.Unmatched; n != nil && *n > 0 {
-		rows = append(rows, []string{"-", "-", "-", count(n), "no rule: the tenant's retention applies"})
+		rows = append(rows, []string{"-", "-", "-", count(n), "no entry: the tenant's retention applies"})
 	}
 	s.printf("series_retention of tenant %s:\n", tenant)
-	s.table([]string{"RULE", "KEEP", "CUTOFF", "SERIES", "FIRST MATCH"}, rows)
-	s.largestMetrics(effect.Rules)
-	for i, r := range effect.Rules {
+	s.table([]string{"ENTRY", "KEEP", "CUTOFF", "SERIES", "FIRST MATCH"}, rows)
+	s.largestMetrics(effect.Entries)
+	for i, r := range effect.Entries {
 		if len(r.RecordingRules) > 0 {
-			s.printf("\nrecording rules with results that rule %d keeps for only %s:\n", i, *r.Keep)
+			s.printf("\nrecording rules with results that entry %d keeps for only %s:\n", i, *r.Keep)
 		}
 		for _, name := range r.RecordingRules {
 			s.printf("  %s\n", display.Visible(name, ""))
@@ -113,8 +113,8 @@ func (s stdio) seriesRetention(tenant string, effect *admin.SeriesRetentionEffec
 	}
 }
 
-// largestMetrics prints the total and the largest metrics of each rule. It prints nothing if the server has named none.
-func (s stdio) largestMetrics(rules []admin.RuleEffect) {
+// largestMetrics prints the total and the largest metrics of each entry. It prints nothing if the server has named none.
+func (s stdio) largestMetrics(entries []admin.EntryEffect) {
 	count := func(n int64) string {
 		if n == 0 {
 			return "-"
@@ -122,7 +122,7 @@ func (s stdio) largestMetrics(rules []admin.RuleEffect) {
 		return fmt.Sprint(n)
 	}
 	var rows [][]string
-	for i, r := range rules {
+	for i, r := range entries {
 		if len(r.Largest) == 0 {
 			continue
 		}
@@ -143,6 +143,6 @@ func (s stdio) largestMetrics(rules []admin.RuleEffect) {
 	}
 	if len(rows) > 0 {
 		s.printf("\n")
-		s.table([]string{"RULE", "KEEP", "BYTES/DAY", "SERIES", "LARGEST METRICS"}, rows)
+		s.table([]string{"ENTRY", "KEEP", "BYTES/DAY", "SERIES", "LARGEST METRICS"}, rows)
 	}
 }

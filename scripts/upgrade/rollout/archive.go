@@ -112,7 +112,7 @@ func pack(archive, dir string, n *fleet.Node, e *Inventory) error {
 	return tar("--owner=0", "--group=0", "-czf", archive, "-C", dir, inventoryFile, n.Name)
 }
 
-// seriesRetentionFile keeps the test samples for as long as an archive is in use. Its last rule makes the leader record a step.
+// seriesRetentionFile keeps the test samples for as long as an archive is in use. Its last entry makes the leader record a step.
 const seriesRetentionFile = `- {match: '{__name__="kept"}', keep: 100y}
 - {keep: 30d}
 `

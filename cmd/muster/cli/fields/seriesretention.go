@@ -14,28 +14,28 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
-// SeriesRetention is the path of the tenant field with the rules of retention by selector.
+// SeriesRetention is the path of the tenant field with the entries of retention by selector.
 const SeriesRetention = "series_retention"
 
-type retentionRule struct {
+type retentionEntry struct {
 	Match string `json:"match,omitempty"`
 	Keep  string `json:"keep"`
 }
 
-// NormalizeSeriesRetention converts a list of retention rules to the JSON that the server would return for it. The list
+// NormalizeSeriesRetention converts a list of entries to the JSON that the server would return for it. The list
 // may be the only field of an object, as in a tenant's file.
 func NormalizeSeriesRetention(list *yaml.Node) (string, error) {
 	if list.Kind == yaml.MappingNode && len(list.Content) == 2 && list.Content[0].Value == SeriesRetention {
 		list = list.Content[1]
 	}
 	if list.Kind != yaml.SequenceNode {
-		return "", fmt.Errorf("line %d: series_retention: want a list of rules, each with match and keep", list.Line)
+		return "", fmt.Errorf("line %d: series_retention: want a list of entries, each with match and keep", list.Line)
 	}
-	rules := make([]retentionRule, len(list.Content))
+	entries := make([]retentionEntry, len(list.Content))
 	for i, n := range list.Content {
-		name := state.RetentionRuleField(i)
+		name := state.RetentionEntryField(i)
 		err := eachField(n, name, func(key string, line int, value *yaml.Node) error {
-			if err := rules[i].set(key, value); err != nil {
+			if err := entries[i].set(key, value); err != nil {
 				return fmt.Errorf("line %d: %s.%s: %w", line, name, key, err)
 			}
 			return nil
@@ -43,15 +43,15 @@ func NormalizeSeriesRetention(list *yaml.Node) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		if rules[i].Keep == "" {
+		if entries[i].Keep == "" {
 			return "", fmt.Errorf("line %d: %s has no keep: give a duration such as 90d", n.Line, name)
 		}
 	}
-	text, err := json.Marshal(rules)
+	text, err := json.Marshal(entries)
 	return string(text), err
 }
 
-func (r *retentionRule) set(key string, value *yaml.Node) error {
+func (r *retentionEntry) set(key string, value *yaml.Node) error {
 	text := value.Value
 	if isNull(value) {
 		text = ""
@@ -79,12 +79,12 @@ func (r *retentionRule) set(key string, value *yaml.Node) error {
 
 // describeRetention describes a result of NormalizeSeriesRetention. It returns "default" for "".
 func describeRetention(text string) string {
-	var rules []retentionRule
-	if json.Unmarshal([]byte(text), &rules) != nil {
+	var entries []retentionEntry
+	if json.Unmarshal([]byte(text), &entries) != nil {
 		return Default
 	}
-	parts := make([]string, len(rules))
-	for i, r := range rules {
+	parts := make([]string, len(entries))
+	for i, r := range entries {
 		parts[i] = strings.TrimSpace(r.Match + " " + r.Keep)
 	}
 	return "[" + strings.Join(parts, "; ") + "]"
