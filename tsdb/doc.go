@@ -48,7 +48,7 @@
 //
 // Windows are cut on a wall-clock schedule, even for tenants that receive no samples, and the
 // out-of-order head is cut afterwards. Only one tenant writes blocks at a time, but no tenant waits
-// for another tenant's readers (openreads.go). While a range is being written to a block, samples
+// for another tenant's readers (queryopenreads.go). While a range is being written to a block, samples
 // in that range go to the out-of-order head. While the out-of-order head is being written,
 // out-of-order samples wait and in-order samples do not.
 //
