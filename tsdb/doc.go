@@ -13,6 +13,23 @@
 //     samples.
 //   - A gap is a time range in which the store may be missing samples that it has acknowledged.
 //
+// # Source files
+//
+//	the three core types         db.go, tenant.go, engine.go; config.go
+//	opening and closing          lifecycle.go, idle*.go, giveup.go
+//	appending                    share.go, append*.go; late*.go for out-of-order samples
+//	series limit                 quota.go
+//	exemplars and metadata       exemplar*.go, metadata.go
+//	queries                      query*.go, stamps.go
+//	the head and its indexes     head*.go
+//	fsync and replay             wal*.go, loglistener.go
+//	lost and damaged samples     gap.go, storestate.go, inventory*.go, quarantine.go
+//	writing the head to blocks   cut*.go, relief.go, evict*.go, empty.go
+//	finished blocks              archive.go, block*.go, fetched.go, merge*.go
+//	deleting blocks              bucket*.go for the conditions; retention.go, space*.go
+//	deleted series               deletedseries.go, erasure*.go
+//	reports                      status.go, usage*.go, disk.go, metrics.go
+//
 // # Appending
 //
 // Each sample of a share gets an outcome. Stored means that the sample is in the WAL or WBL and can
