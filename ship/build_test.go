@@ -36,7 +36,7 @@ func TestAWindowIsUploadedAsOneBlockAfter80Minutes(t *testing.T) {
 			require.Zero(t, n.Pending())
 			local, err := tsdb.BlocksIn(n.Src.Dir)
 			require.NoError(t, err)
-			require.False(t, ship.DelayedLedger{Ledger: n.Config().Ledger}.Safe("a", 1, local[0].ULID), "the Store Gateway has not found the block yet")
+			require.False(t, retention{n.Config().Ledger, time.Now}.mayDelete("a", 1, local[0].ULID), "the Store Gateway has not found the block yet")
 		}
 		require.Equal(t, 3, objects)
 		require.Contains(t, opened(t, shiptest.OnlyBlock(t, c.Root())), `{__name__="up", exported_tenant_id="7"} 0 240`)
@@ -64,7 +64,7 @@ func TestAReplicaThatWasDownAddsNothing(t *testing.T) {
 		c.RequireOneCopy(t, 1, 1)
 		local, err := tsdb.BlocksIn(absent.Src.Dir)
 		require.NoError(t, err)
-		require.False(t, ship.DelayedLedger{Ledger: absent.Config().Ledger}.Safe("a", 1, local[0].ULID), "an empty result must not let the block go at once")
+		require.False(t, retention{absent.Config().Ledger, time.Now}.mayDelete("a", 1, local[0].ULID), "an empty result must not let the block go at once")
 	})
 }
 

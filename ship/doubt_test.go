@@ -25,11 +25,11 @@ func TestNoBlockMayBeDeletedAfterARestartUntilTheBucketIsRecognized(t *testing.T
 	b.Sync(t)
 	mount := unmount(b, t)
 	bucket := b.Monitor(t, folderAt(t, b.Root))
-	later := ship.DelayedLedger{Ledger: b.Ledger, Now: func() time.Time { return time.Now().Add(24 * time.Hour) }}
-	require.False(t, later.Safe("a", 7, id))
+	later := retention{b.Ledger, func() time.Time { return time.Now().Add(24 * time.Hour) }}
+	require.False(t, later.mayDelete("a", 7, id))
 	mount()
 	require.NoError(t, bucket.Probe(t.Context()))
-	require.True(t, later.Safe("a", 7, id))
+	require.True(t, later.mayDelete("a", 7, id))
 }
 
 // On a full disk, retention must be able to delete uploaded blocks even though the bucket's ID

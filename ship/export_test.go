@@ -18,7 +18,6 @@ import (
 
 const (
 	IdentityFile     = identityFile
-	KeepAfterUpload  = keepAfterUpload
 	MaxFormerBuckets = maxFormerBuckets
 	MaxHeld          = maxHeld
 	ProbeEvery       = probeEvery

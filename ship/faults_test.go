@@ -24,7 +24,7 @@ func TestAMetaFileThatBreaksAfterTheListingIsReported(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(filepath.Join(n.Src.Dir, id.String(), layout.MetaName), []byte("{"), 0o600))
 	_, err = n.Sync(t.Context())
-	require.False(t, n.Config().Ledger.Safe("a", 1, id))
+	require.False(t, n.Config().Ledger.Uploaded("a", 1, id))
 	require.Error(t, err, "the block can never be shipped")
 }
 

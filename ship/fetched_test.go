@@ -11,7 +11,7 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/copies"
 	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/ship/shiptest"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
@@ -41,8 +41,8 @@ func TestAFetchedBlockIsUploadedUnlessThisBucketHasItsSamples(t *testing.T) {
 	require.Equal(t, 2*shiptest.Samples, shiptest.SamplesIn(t, b.Root))
 	require.True(t, b.IsShipped(0, shipped))
 	require.Zero(t, b.Shipper.Pending())
-	require.False(t, ship.DelayedLedger{Ledger: b.Ledger}.Safe("a", 7, shipped), "the sources may have uploaded a moment ago")
-	require.True(t, ship.DelayedLedger{Ledger: b.Ledger, Now: func() time.Time { return time.Now().Add(ship.KeepAfterUpload) }}.Safe("a", 7, shipped))
+	require.False(t, retention{b.Ledger, time.Now}.mayDelete("a", 7, shipped), "the sources may have uploaded a moment ago")
+	require.True(t, retention{b.Ledger, func() time.Time { return time.Now().Add(copies.KeepAfterUpload) }}.mayDelete("a", 7, shipped))
 
 	next := t.TempDir()
 	require.NoError(t, b.Monitor(t, folderAt(t, next)).Probe(t.Context()))

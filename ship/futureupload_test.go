@@ -22,13 +22,13 @@ func TestABlockUploadedWhileTheClockWasAheadBecomesSafe(t *testing.T) {
 	require.Equal(t, 1, b.Sync(t))
 
 	b.Shipper.Config().Now = func() time.Time { return now }
-	ledger := ship.DelayedLedger{Ledger: b.Ledger, Now: b.Shipper.Config().Now}
+	ledger := retention{b.Ledger, b.Shipper.Config().Now}
 	for range 3 {
 		now = now.Add(24 * time.Hour)
 		b.Sync(t)
-		ledger.Safe(src.Tenant, src.Incarnation, id)
+		ledger.mayDelete(src.Tenant, src.Incarnation, id)
 	}
-	require.True(t, ledger.Safe(src.Tenant, src.Incarnation, id), "three days after the upload, the retention still may not delete the block")
+	require.True(t, ledger.mayDelete(src.Tenant, src.Incarnation, id), "three days after the upload, the retention still may not delete the block")
 }
 
 func TestAnUploadWhileTheClockWasAheadHidesNoLaterLoss(t *testing.T) {

@@ -62,14 +62,14 @@ func TestAnEmptyMountPointIsNotTheBucket(t *testing.T) {
 			written, err := os.ReadDir(b.Root)
 			require.NoError(t, err)
 			require.Empty(t, written)
-			later := ship.DelayedLedger{Ledger: b.Ledger, Now: func() time.Time { return time.Now().Add(24 * time.Hour) }}
-			require.False(t, later.Safe("a", 7, first), "the bucket may be lost, so the local copy stays")
+			later := retention{b.Ledger, func() time.Time { return time.Now().Add(24 * time.Hour) }}
+			require.False(t, later.mayDelete("a", 7, first), "the bucket may be lost, so the local copy stays")
 
 			mount()
 			require.Equal(t, 1, b.Sync(t))
 			require.NoError(t, failure(bucket))
 			require.Equal(t, 2*shiptest.Samples, shiptest.SamplesIn(t, b.Root))
-			require.True(t, later.Safe("a", 7, first))
+			require.True(t, later.mayDelete("a", 7, first))
 		})
 	}
 }

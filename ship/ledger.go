@@ -164,14 +164,14 @@ func (l *Ledger) rewrite() error {
 	return l.reopen()
 }
 
-// Safe reports whether a block is shipped, and may be deleted from this disk.
-func (l *Ledger) Safe(tenant string, incarnation uint64, block ulid.ULID) bool {
-	e, recorded := l.entry(tenant, incarnation, block)
+// Uploaded reports whether a block is shipped. Package copies decides whether it may be deleted.
+func (l *Ledger) Uploaded(tenant string, incarnation uint64, block ulid.ULID) bool {
+	e, recorded := l.Entry(tenant, incarnation, block)
 	return recorded && !e.Lost
 }
 
-// entry returns a block's entry. If there is none, the result only identifies the block.
-func (l *Ledger) entry(tenant string, incarnation uint64, block ulid.ULID) (_ Entry, recorded bool) {
+// Entry returns a block's entry. If there is none, the result only identifies the block.
+func (l *Ledger) Entry(tenant string, incarnation uint64, block ulid.ULID) (_ Entry, recorded bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if e, ok := l.entries[blockKey{tenant, incarnation, block}]; ok {
@@ -203,6 +203,9 @@ func (l *Ledger) merged(tenant string, incarnation uint64, block ulid.ULID) bool
 // Doubted reports whether it is still unconfirmed that the configured bucket is the bucket to which
 // this node uploaded its blocks. No local block may be deleted until that is confirmed.
 func (l *Ledger) Doubted() bool { return l.doubted.Load() }
+
+// Held reports whether the retention must wait, because the bucket may have lost samples; see Config.Catalogue.
+func (l *Ledger) Held() bool { return l.held.Load() }
 
 // LastUpload returns when a block of this node was last shipped, or the zero time if that is unknown.
 func (l *Ledger) LastUpload() time.Time {
@@ -247,7 +250,7 @@ func (l *Ledger) keepInMemory(e Entry) {
 func (l *Ledger) markShipped(w layout.Window, id ulid.ULID, now time.Time) error {
 	l.writing.Lock()
 	defer l.writing.Unlock()
-	e, _ := l.entry(w.Tenant, w.Incarnation, id)
+	e, _ := l.Entry(w.Tenant, w.Incarnation, id)
 	if len(e.Waiting.without(w.MinTime, w.MaxTime)) > 0 {
 		return nil
 	}
@@ -319,7 +322,22 @@ func (l *Ledger) clear() error {
 	return nil
 }
 
-// Close closes the ledger file. The Safe method can still be called afterwards.
+// resetFutureTimes restarts the delay before the deletion of blocks that were uploaded while the
+// clock was ahead. The file is not rewritten, because the reset is repeated after a restart.
+func (l *Ledger) resetFutureTimes(now time.Time) {
+	l.writing.Lock() // a rewrite of the file reads the entries without mu
+	defer l.writing.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for key, e := range l.entries {
+		if e.Verified.After(now) {
+			e.Verified = now
+			l.entries[key] = e
+		}
+	}
+}
+
+// Close closes the ledger file. The Uploaded method can still be called afterwards.
 func (l *Ledger) Close() error {
 	l.writing.Lock()
 	defer l.writing.Unlock()

@@ -41,10 +41,10 @@ func TestLedgerRemembers(t *testing.T) {
 		t.Error("a closed ledger records")
 	}
 	l = openLedger(t, dir)
-	if !l.Safe("a", 3, e.Block) || l.Len() != 1 {
+	if !l.Uploaded("a", 3, e.Block) || l.Len() != 1 {
 		t.Fatal("forgotten")
 	}
-	if l.Safe("a", 4, e.Block) || l.Safe("b", 3, e.Block) || l.Safe("a", 3, ulid.MustNew(9, nil)) {
+	if l.Uploaded("a", 4, e.Block) || l.Uploaded("b", 3, e.Block) || l.Uploaded("a", 3, ulid.MustNew(9, nil)) {
 		t.Error("another incarnation, tenant or block is safe")
 	}
 	for p, perm := range map[string]os.FileMode{dir: 0o700, filepath.Join(dir, ledgerFile): 0o600} {
@@ -128,7 +128,7 @@ func TestLedgerForgetsAndShrinks(t *testing.T) {
 	require.NoError(t, l.Record(entry("a", 9))) // the rewritten file accepts appends
 	require.NoError(t, l.Close())
 	l = openLedger(t, dir)
-	if !l.Safe("a", 3, entry("a", 0).Block) || !l.Safe("a", 3, entry("a", 9).Block) || l.Len() != 2 {
+	if !l.Uploaded("a", 3, entry("a", 0).Block) || !l.Uploaded("a", 3, entry("a", 9).Block) || l.Len() != 2 {
 		t.Error("not what was left")
 	}
 }
@@ -150,7 +150,7 @@ func TestReadingTheLedgerDoesNotWaitForTheDisk(t *testing.T) {
 		l.writing.Unlock()
 		runtime.Gosched()
 	}
-	if !l.Safe("a", 3, entry("a", 1).Block) || l.Safe("a", 3, entry("a", 2).Block) {
+	if !l.Uploaded("a", 3, entry("a", 1).Block) || l.Uploaded("a", 3, entry("a", 2).Block) {
 		t.Error("the ledger is wrong while it is written")
 	}
 	go func() { _, _ = io.Copy(io.Discard, read) }()

@@ -11,7 +11,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// InheritUploads implements tsdb.Config.InheritUploads. No scan lists blocks meanwhile, because it would forget the
+// InheritUploads does the work of tsdb.Bucket.InheritUploads. No scan lists blocks meanwhile, because it would forget the
 // output's entry, or apply a loss only to the inputs.
 func (s *Shipper) InheritUploads(ctx context.Context, key tsdb.Key, inputs []ulid.ULID, output ulid.ULID, install func() error) error {
 	if err := s.listing.Acquire(ctx); err != nil {
@@ -37,7 +37,7 @@ func (l *Ledger) inherit(key tsdb.Key, inputs []ulid.ULID, output ulid.ULID, app
 	defer l.writing.Unlock()
 	out := Entry{Tenant: key.Tenant, Incarnation: key.Incarnation, Block: output, Merged: true}
 	for i, id := range inputs {
-		e, recorded := l.entry(key.Tenant, key.Incarnation, id)
+		e, recorded := l.Entry(key.Tenant, key.Incarnation, id)
 		if !recorded || e.Lost || l.Doubted() {
 			return tsdb.ErrMergeDeferred
 		}

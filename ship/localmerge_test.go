@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/copies"
 	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/ship/shiptest"
 	"github.com/muster-metrics/muster/tsdb"
@@ -39,9 +40,9 @@ func TestAMergedBlockInheritsTheStateOfItsInputs(t *testing.T) {
 		require.ErrorIs(t, err, tsdb.ErrMergeDeferred, "the inputs are waiting")
 		c.Run(t, 20*time.Minute)
 		id := mergeDifferently(c, t, true)
-		require.False(t, ship.DelayedLedger{Ledger: n.Config().Ledger}.Safe("a", 1, id))
-		c.Run(t, ship.KeepAfterUpload)
-		require.True(t, ship.DelayedLedger{Ledger: n.Config().Ledger}.Safe("a", 1, id))
+		require.False(t, retention{n.Config().Ledger, time.Now}.mayDelete("a", 1, id))
+		c.Run(t, copies.KeepAfterUpload)
+		require.True(t, retention{n.Config().Ledger, time.Now}.mayDelete("a", 1, id))
 		c.RequireOneCopy(t, 3, 3)
 		c.Nodes[2].Learn(t, c.Lose(t, 0))
 		_, err = c.Nodes[2].MergeLocally(t, 0, 6*shiptest.Hour, true)

@@ -136,7 +136,7 @@ func (s *Shipper) Holding(w layout.Window) Holding {
 	slices.SortStableFunc(blocks, func(a, b blockdir.Block) int { return cmp.Compare(b.Stats.NumSamples, a.Stats.NumSamples) })
 	listed := map[bool]int{}
 	for _, b := range blocks {
-		e, recorded := s.cfg.Ledger.entry(w.Tenant, w.Incarnation, b.ULID)
+		e, recorded := s.cfg.Ledger.Entry(w.Tenant, w.Incarnation, b.ULID)
 		waits := e.waitsWithin(w, b)
 		shipped := (recorded && !waits) || s.shippedBySources(src, b)
 		if b.Stats.NumSamples == 0 || (!shipped && b.Compaction.Level > 1) {
@@ -164,7 +164,7 @@ func (s *Shipper) HasShipped(key tsdb.Key, mint, maxt int64) bool {
 	w := layout.Window{Tenant: key.Tenant, Incarnation: key.Incarnation, MinTime: mint, MaxTime: min(maxt, math.MaxInt64-1) + 1}
 	h := s.Holding(w)
 	return slices.ContainsFunc(slices.Concat(h.Blocks, h.Partial), func(b HeldBlock) bool {
-		e, _ := s.cfg.Ledger.entry(key.Tenant, key.Incarnation, b.ID)
+		e, _ := s.cfg.Ledger.Entry(key.Tenant, key.Incarnation, b.ID)
 		return b.Shipped || e.isFirstUpload()
 	})
 }
@@ -248,7 +248,7 @@ func (s *Shipper) markPartsShipped(n Notice) error {
 		return nil
 	}
 	for _, b := range src.BlocksIn(n.Window) {
-		_, recorded := s.cfg.Ledger.entry(src.Tenant, src.Incarnation, b.ULID)
+		_, recorded := s.cfg.Ledger.Entry(src.Tenant, src.Incarnation, b.ULID)
 		if !slices.Contains(n.Partial, b.ULID) || (!recorded && s.shippedBySources(src, b)) {
 			continue
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/copies"
 	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/ship/shiptest"
 	"github.com/muster-metrics/muster/tsdb"
@@ -49,11 +50,11 @@ func TestAShippedPartIsNotUploadedAgainWithoutItsVotes(t *testing.T) {
 			uploads, err := builder.Sync(t.Context())
 			require.Error(t, err)
 			require.Equal(t, 1, uploads)
-			time.Sleep(ship.KeepAfterUpload)
+			time.Sleep(copies.KeepAfterUpload)
 			for _, other := range c.Nodes[1:] { // the first window passes the retention
 				blocks, err := tsdb.BlocksWithin(other.Src.Dir, 0, 0)
 				require.NoError(t, err)
-				require.True(t, ship.DelayedLedger{Ledger: other.Config().Ledger}.Safe("a", 1, blocks[0].ULID))
+				require.True(t, retention{other.Config().Ledger, time.Now}.mayDelete("a", 1, blocks[0].ULID))
 				require.NoError(t, os.RemoveAll(blocks[0].Dir))
 			}
 			if restarts {
@@ -115,7 +116,7 @@ func TestALossKeepsItsBlocksIfTheLedgerCannotBeWritten(t *testing.T) {
 		blocks := n.Src.BlocksIn(layout.Window{MaxTime: 4 * shiptest.Hour})
 		require.NotEmpty(t, blocks)
 		for _, b := range blocks {
-			require.False(t, n.Config().Ledger.Safe("a", 1, b.ULID))
+			require.False(t, n.Config().Ledger.Uploaded("a", 1, b.ULID))
 		}
 	})
 }

@@ -127,7 +127,7 @@ func (e Entry) withLoss(b blockdir.Block, lost Parts) Entry {
 func (l *Ledger) markPartShipped(w layout.Window, b blockdir.Block, now time.Time) error {
 	l.writing.Lock()
 	defer l.writing.Unlock()
-	e, recorded := l.entry(w.Tenant, w.Incarnation, b.ULID)
+	e, recorded := l.Entry(w.Tenant, w.Incarnation, b.ULID)
 	if !recorded { // a later time would hide a loss in the rest of the block
 		e.Uploaded = now
 	}
@@ -147,7 +147,7 @@ func (l *Ledger) markPartShipped(w layout.Window, b blockdir.Block, now time.Tim
 // splitWaiting returns a copy of each waiting block for each of its waiting parts, with that time range, oldest first.
 func (s *Shipper) splitWaiting(src layout.Source, blocks []blockdir.Block) (out []blockdir.Block) {
 	for _, b := range blocks {
-		e, _ := s.cfg.Ledger.entry(src.Tenant, src.Incarnation, b.ULID)
+		e, _ := s.cfg.Ledger.Entry(src.Tenant, src.Incarnation, b.ULID)
 		for _, p := range e.waitingParts(b) {
 			b.MinTime = p.MinTime
 			b.MaxTime = p.MaxTime

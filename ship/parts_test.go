@@ -113,12 +113,12 @@ func TestAMergedBlockIsKeptForTheFirstLossOfEachWindow(t *testing.T) {
 		c.Run(t, 3*time.Minute)
 		c.RequireOneCopy(t, 3, 3)
 		n.Learn(t, c.Lose(t, 4*shiptest.Hour))
-		require.False(t, ship.DelayedLedger{Ledger: n.Config().Ledger}.Safe("a", 1, id), "retention may delete samples that the bucket lacks")
+		require.False(t, retention{n.Config().Ledger, time.Now}.mayDelete("a", 1, id), "retention may delete samples that the bucket lacks")
 		c.Run(t, 3*time.Minute)
 		n.Learn(t, c.Lose(t, 0))
-		require.True(t, ship.DelayedLedger{Ledger: n.Config().Ledger}.Safe("a", 1, id), "repeated losses must not fill the disk")
+		require.True(t, retention{n.Config().Ledger, time.Now}.mayDelete("a", 1, id), "repeated losses must not fill the disk")
 		n.Learn(t, c.Lose(t, 2*shiptest.Hour))
-		require.False(t, ship.DelayedLedger{Ledger: n.Config().Ledger}.Safe("a", 1, id))
+		require.False(t, retention{n.Config().Ledger, time.Now}.mayDelete("a", 1, id))
 	})
 }
 
@@ -168,12 +168,12 @@ func TestALongBlockIsShippedOnlyWithItsLastPart(t *testing.T) {
 	require.NoError(t, err)
 	defer l.Close()
 	for _, mint := range []int64{2 * shiptest.Hour, 0, 4 * shiptest.Hour} {
-		require.False(t, l.Safe("a", 1, b.ULID))
+		require.False(t, l.Uploaded("a", 1, b.ULID))
 		require.NoError(t, l.Rewrite())
 		require.NoError(t, l.MarkPartShipped(layout.Window{Tenant: "a", Incarnation: 1, MinTime: mint, MaxTime: mint + 2*shiptest.Hour}, b, time.Now()))
 		lines, err := os.ReadFile(l.Path())
 		require.NoError(t, err)
 		require.Equal(t, mint == 4*shiptest.Hour, strings.Contains(string(lines), `"block":"`+b.ULID.String()), "release 0.6.0 takes any such line for a shipped block")
 	}
-	require.True(t, l.Safe("a", 1, b.ULID))
+	require.True(t, l.Uploaded("a", 1, b.ULID))
 }

@@ -189,7 +189,7 @@ func (s *Shipper) ApplyLosses(c *catalogue.Catalogue) (failure error) {
 		}
 		local, _ := scan(state.src, func(ulid.ULID) bool { return false }) // the tenant's own scan reports unreadable blocks
 		for _, b := range local.blocks {
-			e, recorded := s.cfg.Ledger.entry(state.src.Tenant, state.src.Incarnation, b.ULID)
+			e, recorded := s.cfg.Ledger.Entry(state.src.Tenant, state.src.Incarnation, b.ULID)
 			lost := s.newlyLost(c, state.src, b, e)
 			if len(lost) == 0 || (!recorded && !s.shippedBySources(state.src, b)) {
 				continue

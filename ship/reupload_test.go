@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/copies"
 	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/ship/shiptest"
 )
@@ -24,16 +25,16 @@ func TestALossExtendsTheLocalRetentionOnlyOnce(t *testing.T) {
 	clock := func() time.Time { return now }
 	s := ship.New(ship.Config{Ledger: ledger, Now: clock})
 	s.KeepStates([]layout.Source{{Tenant: "a", Incarnation: 1, Dir: dir}})
-	mayExpire := func() bool { return ship.DelayedLedger{ledger, clock}.Safe("a", 1, block) }
+	mayExpire := func() bool { return retention{ledger, clock}.mayDelete("a", 1, block) }
 	for losses := range 2 {
 		require.NoError(t, s.MarkShipped(ship.Notice{layout.Window{Tenant: "a", Incarnation: 1, MaxTime: 2 * shiptest.Hour}, s.BucketID(), []ulid.ULID{block}, nil}))
 		require.False(t, mayExpire())
-		now = now.Add(ship.KeepAfterUpload)
+		now = now.Add(copies.KeepAfterUpload)
 		require.True(t, mayExpire())
 
 		lost := catalogue.Loss{Block: catalogue.Block{Owner: 1, MaxTime: shiptest.Hour}, NoticedMs: now.UnixMilli()}
 		require.NoError(t, s.ApplyLosses(catalogue.New(catalogue.Header{Losses: map[string][]catalogue.Loss{"a": {lost}}}, nil)))
-		require.False(t, ledger.Safe("a", 1, block), "the block waits for another upload")
+		require.False(t, ledger.Uploaded("a", 1, block), "the block waits for another upload")
 		require.Equal(t, losses > 0, mayExpire())
 	}
 }

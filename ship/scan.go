@@ -51,7 +51,7 @@ func (s *Shipper) list(ctx context.Context, state *sourceState, forced bool) (r 
 // listDirs reads a tenant's directories, and checks the blocks whose meta.json is unreadable.
 func (s *Shipper) listDirs(ctx context.Context, state *sourceState) (f found, r result) {
 	src := state.src
-	f, err := scan(src, func(id ulid.ULID) bool { return s.cfg.Ledger.Safe(src.Tenant, src.Incarnation, id) })
+	f, err := scan(src, func(id ulid.ULID) bool { return s.cfg.Ledger.Uploaded(src.Tenant, src.Incarnation, id) })
 	if err != nil {
 		s.m.corrupted.WithLabelValues(src.Tenant).Inc()
 		r.errs.add(err)
@@ -96,7 +96,7 @@ func (s *Shipper) skipUpload(src layout.Source, b blockdir.Block) error {
 // samples to this node's bucket. If the node now uses a different bucket, the block must be uploaded.
 func (s *Shipper) shippedBySources(src layout.Source, b blockdir.Block) bool {
 	m := s.cfg.Monitor
-	e, _ := s.cfg.Ledger.entry(src.Tenant, src.Incarnation, b.ULID)
+	e, _ := s.cfg.Ledger.Entry(src.Tenant, src.Incarnation, b.ULID)
 	return m != nil && !e.Lost && b.ShippedTo(m.ID())
 }
 

@@ -99,14 +99,14 @@ func TestBlocksStayForAnHour(t *testing.T) {
 	b.Sync(t)
 	for range 2 { // check before and after a restart
 		for after, want := range map[time.Duration]bool{0: false, 59 * time.Minute: false, 61 * time.Minute: true} {
-			s := ship.DelayedLedger{b.Ledger, func() time.Time { return time.Now().Add(after) }}
-			if got := s.Safe("a", 7, id); got != want {
+			s := retention{b.Ledger, func() time.Time { return time.Now().Add(after) }}
+			if got := s.mayDelete("a", 7, id); got != want {
 				t.Errorf("%v after the upload it may go: %v", after, got)
 			}
 		}
 		b.Restart(t)
 	}
-	if (ship.DelayedLedger{Ledger: b.Ledger}).Safe("a", 7, ulid.ULID{1}) {
+	if (retention{b.Ledger, time.Now}).mayDelete("a", 7, ulid.ULID{1}) {
 		t.Error("a block that was not shipped may be deleted")
 	}
 }

@@ -74,7 +74,7 @@ type attempt struct {
 // The caller holds statesMu.
 func (s *Shipper) updateWindows(state *sourceState) {
 	src, d := state.src, s.cfg.BlockDuration.Milliseconds()
-	state.pending = slices.DeleteFunc(state.pending, func(b blockdir.Block) bool { return s.cfg.Ledger.Safe(src.Tenant, src.Incarnation, b.ULID) })
+	state.pending = slices.DeleteFunc(state.pending, func(b blockdir.Block) bool { return s.cfg.Ledger.Uploaded(src.Tenant, src.Incarnation, b.ULID) })
 	state.pending = s.splitWaiting(src, state.pending)
 	floor := s.cfg.windowStart
 	old := state.windows

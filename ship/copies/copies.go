@@ -7,7 +7,7 @@
 //	drop for disk space  needs Uploaded, and neither a doubt nor a suspicion
 //	removal of the node  needs HasCopy; other blocks are copied to another node
 //
-// A new condition on the bucket belongs into one of these methods. A new fact needs a method of tsdb.Bucket and a
+// A new condition on the bucket belongs in one of these methods. A new fact needs a method of tsdb.Bucket and a
 // parameter of New, so that the compiler demands it. The table test in cmd/muster/server/localblocks_test.go has a row or
 // a column for each.
 package copies
@@ -25,6 +25,11 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/adopted"
 )
+
+// KeepAfterUpload is how long a block stays on local disk after its upload, regardless of retention. Thanos' Store
+// Gateway syncs new blocks every 15 minutes, and until then only this node can serve the block. The ledger keeps the
+// times of uploads, so restarts do not affect the delay.
+const KeepAfterUpload = time.Hour
 
 // A Node provides the facts and components that change, or are built after the storage.
 type Node interface {
@@ -57,12 +62,25 @@ func New(ledger *ship.Ledger, objects *ship.MonitoredBucket, record *holdings.Re
 
 // Uploaded reports whether the bucket has a block's samples, unless it is Doubted.
 func (c *Copies) Uploaded(key tsdb.Key, block ulid.ULID) bool {
-	return c.ledger.Safe(key.Tenant, key.Incarnation, block)
+	return c.ledger.Uploaded(key.Tenant, key.Incarnation, block)
 }
 
 // MayDelete reports whether a block has been in the bucket long enough for its readers to discover it.
 func (c *Copies) MayDelete(key tsdb.Key, block ulid.ULID) bool {
-	return ship.DelayedLedger{Ledger: c.ledger, Now: c.clock.DeletionTime}.Safe(key.Tenant, key.Incarnation, block)
+	if c.ledger.Doubted() || c.ledger.Held() {
+		return false // the bucket that got the uploads may have been lost
+	}
+	e, recorded := c.ledger.Entry(key.Tenant, key.Incarnation, block)
+	switch {
+	case e.Losses > 1: // a bucket that keeps deleting the samples must not fill the disk
+		return true
+	case !recorded || e.Lost:
+		return false
+	case e.Uploaded.IsZero() && !e.Fetched: // a block without samples is never uploaded
+		return true
+	default:
+		return c.clock.DeletionTime().Sub(e.Verified) >= KeepAfterUpload
+	}
 }
 
 // HasCopy reports whether a block is uploaded to a bucket that is not doubted.

@@ -66,7 +66,7 @@ func (b *Bed) Sync(t *testing.T) int {
 
 // IsShipped reports whether the ledger has a block of the i-th tenant.
 func (b *Bed) IsShipped(i int, id ulid.ULID) bool {
-	return b.Ledger.Safe(b.Sources[i].Tenant, b.Sources[i].Incarnation, id)
+	return b.Ledger.Uploaded(b.Sources[i].Tenant, b.Sources[i].Incarnation, id)
 }
 
 // Upload writes a block of the i-th tenant, ships it, and returns the ID of the new block in the bucket.

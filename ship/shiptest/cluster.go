@@ -115,7 +115,7 @@ func (c *Cluster) Run(t *testing.T, d time.Duration) {
 func (c *Cluster) Pending(t *testing.T) (counts []int) {
 	t.Helper()
 	for _, n := range c.Nodes {
-		waiting, err := tsdb.SelectBlocks(n.Src.Dir, func(id ulid.ULID) bool { return !n.Config().Ledger.Safe("a", 1, id) })
+		waiting, err := tsdb.SelectBlocks(n.Src.Dir, func(id ulid.ULID) bool { return !n.Config().Ledger.Uploaded("a", 1, id) })
 		require.NoError(t, err)
 		counts = append(counts, len(waiting))
 	}
