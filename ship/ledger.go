@@ -95,7 +95,7 @@ const compactLines = 1024
 
 // OpenLedger opens the ledger in dir, creating the directory if needed.
 func OpenLedger(dir string) (*Ledger, error) {
-	if err := os.MkdirAll(dir, 0o700); err != nil { //nolint:gosec // the operator chooses the data directory
+	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("open ledger: %w", err)
 	}
 	l := &Ledger{path: filepath.Join(dir, ledgerFile), entries: map[blockKey]Entry{}}

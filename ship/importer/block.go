@@ -244,7 +244,7 @@ func (b ImportBlock) sendPart(ctx context.Context, out merge.Part, key string, s
 // rewrite copies the block to dir with its new labels and without deleted samples, and verifies the copy.
 func (b ImportBlock) rewrite(ctx context.Context, dir string) ([]merge.Part, error) {
 	names := exported.NamesOf(b.target.Source().Labels)
-	c := layout.BlockCopy{From: b.Dir, To: dir, Id: b.ULID, Read: b.relabel, Filter: layout.DeletionFilter{Records: b.Deleted, Names: names, Form: b.relabelledForm()}}
+	c := layout.BlockCopy{From: b.Dir, To: dir, ID: b.ULID, Read: b.relabel, Filter: layout.DeletionFilter{Records: b.Deleted, Names: names, Form: b.relabelledForm()}}
 	c.Omitted = b.OmittedTimes()
 	if b.Stats.NumTombstones == 0 && b.Thin == nil {
 		c.Samples = b.Stats.NumSamples

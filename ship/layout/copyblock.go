@@ -19,7 +19,7 @@ import (
 // BlockCopy describes the copy of one block without its deleted samples.
 type BlockCopy struct {
 	From, To string // directories
-	Id       ulid.ULID
+	ID       ulid.ULID
 	Samples  uint64 // number of samples that the original must have; 0 if unknown
 	// Read returns the series to which the filter applies. If it is nil, these are all series.
 	Read    func(context.Context, *blockdir.Reader) storage.ChunkSeriesSet
@@ -51,12 +51,15 @@ func CopyBlock(ctx context.Context, c BlockCopy) (merge.Result, merge.Options, e
 	} else {
 		in.Series = block.AllSeries(ctx)
 	}
-	out, err := merge.Write(ctx, c.To, c.Id, []merge.Input{in}, o)
+	out, err := merge.Write(ctx, c.To, c.ID, []merge.Input{in}, o)
 	return out, o, err
 }
 
-// MinSegmentBytes and MaxSegmentBytes limit the size at which the chunk files of a merged block are preallocated.
-const MinSegmentBytes, MaxSegmentBytes = 64 << 10, 512 << 20
+// The chunk files of a merged block are preallocated at a size between these limits.
+const (
+	MinSegmentBytes = 64 << 10
+	MaxSegmentBytes = 512 << 20
+)
 
 // ChunkBytes returns the size of a block's readable chunk files.
 func ChunkBytes(b blockdir.Block) (n int64) {

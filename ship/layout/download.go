@@ -19,7 +19,7 @@ import (
 )
 
 var (
-	// ErrUnreadable indicates that a downloaded block cannot be read.
+	// ErrUnreadable indicates that a block in the bucket is damaged or lacks a file.
 	ErrUnreadable  = errors.New("unreadable")
 	errMissingFile = fmt.Errorf("%w: a file is missing", ErrUnreadable)
 	// ErrWithheld indicates that the bucket has an object, which may be intact, but does not return it.

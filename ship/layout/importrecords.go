@@ -19,6 +19,7 @@ import (
 // They are pruned and purged like all records, and older releases read them as those of other stores.
 type recordTag string
 
+// The facts that a tagged record can state.
 const (
 	TagRun  recordTag = "run"  // the import with this number uploaded the blocks
 	TagUndo recordTag = "undo" // the import with this number is undone
@@ -75,9 +76,11 @@ func (f ImportFacts) AreUndone(sources ...ulid.ULID) bool {
 	return len(sources) > 0 && !slices.ContainsFunc(sources, func(id ulid.ULID) bool { return !f.Undone[f.Run[id]] })
 }
 
-// ImportKeyOffset and ImportKeyBytes locate the import key in a ULID. The key follows the time, and leaves room for
-// catalogue.WithForm.
-const ImportKeyOffset, ImportKeyBytes = 6, 6
+// An import key follows the time in a ULID, and leaves room for catalogue.WithForm.
+const (
+	ImportKeyOffset = 6
+	ImportKeyBytes  = 6
+)
 
 // ImportKeyOf returns the key in the ID of an imported block, in hex digits.
 func ImportKeyOf(id ulid.ULID) string {

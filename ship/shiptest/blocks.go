@@ -17,8 +17,9 @@ import (
 
 const (
 	// Hour is an hour in milliseconds.
-	Hour    = int64(3600 * 1000)
-	Samples = 240 // samples per series in a two-hour block
+	Hour = int64(3600 * 1000)
+	// Samples is the number of samples of each series in a two-hour block.
+	Samples = 240
 )
 
 // WriteBlock writes a real two-hour TSDB block that starts at mint into dir. The chunk segments are
