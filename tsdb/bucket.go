@@ -2,13 +2,17 @@ package tsdb
 
 import (
 	"context"
+	"slices"
 
 	"github.com/oklog/ulid/v2"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
+
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
-// This file decides when a local block may be deleted, from the facts that a Bucket reports. ship/copies/copies.go
-// establishes these facts.
+// This file decides when the retention or a full disk may delete a local block, from its age and from the facts that a
+// Bucket reports. ship/copies/copies.go establishes these facts. A condition that does not concern the bucket belongs
+// in both expired and mayDrop.
 
 // A Bucket knows the bucket's copies of the local blocks. It has more methods than other interfaces, so that no check
 // can be forgotten. Its methods may be called concurrently, and must not call the DB.
@@ -52,6 +56,22 @@ func (t *tenant) mayDrop(b blockSpan) bool {
 
 // mayReclaim is like mayDrop, but excludes recent uploads, whose drop would make queries warn.
 func (t *tenant) mayReclaim(b blockSpan) bool { return t.mayDrop(b) && t.d.cfg.shipped(t.key, b.id) }
+
+// removeOld deletes the given archived blocks except the rulings that are still needed, and returns the deleted blocks.
+func (t *tenant) removeOld(old []blockSpan) ([]blockSpan, error) {
+	return t.files.removeArchived(old, func(b blockSpan) bool { return t.archive.isNeededRuling(b, old) })
+}
+
+// isNeededRuling reports whether a block has rulings for the time of an ordinary block that is not leaving. A merged
+// block ends after its rulings, and would serve outvoted values without them.
+func (a *archive) isNeededRuling(b blockSpan, leaving []blockSpan) bool {
+	isOrdinary := func(o blockSpan) bool {
+		read, err := blockdir.Read(a.path(o), o.id)
+		return err != nil || !blockdir.Rulings.Is(read.BlockMeta)
+	}
+	staying := slices.DeleteFunc(a.within(b.mint, b.maxt-1), func(o blockSpan) bool { return o == b || slices.Contains(leaving, o) })
+	return len(staying) > 0 && !isOrdinary(b) && slices.ContainsFunc(staying, isOrdinary)
+}
 
 // uploaded reports whether there is a bucket that has a block's samples.
 func (c *Config) uploaded(key Key, id ulid.ULID) bool {

@@ -77,22 +77,6 @@ func (t *tenant) retain() error {
 	return err
 }
 
-// removeOld deletes the given archived blocks except the rulings that are still needed, and returns the deleted blocks.
-func (t *tenant) removeOld(old []blockSpan) ([]blockSpan, error) {
-	return t.files.removeArchived(old, func(b blockSpan) bool { return t.archive.isNeededRuling(b, old) })
-}
-
-// isNeededRuling reports whether a block has rulings for the time of an ordinary block that is not leaving. A merged
-// block ends after its rulings, and would serve outvoted values without them.
-func (a *archive) isNeededRuling(b blockSpan, leaving []blockSpan) bool {
-	isOrdinary := func(o blockSpan) bool {
-		read, err := blockdir.Read(a.path(o), o.id)
-		return err != nil || !blockdir.Rulings.Is(read.BlockMeta)
-	}
-	staying := slices.DeleteFunc(a.within(b.mint, b.maxt-1), func(o blockSpan) bool { return o == b || slices.Contains(leaving, o) })
-	return len(staying) > 0 && !isOrdinary(b) && slices.ContainsFunc(staying, isOrdinary)
-}
-
 // expired is like expiryRule, but the predicate passes each expired block to Bucket.Expiring, so that it may be deleted.
 func (t *tenant) expired() func(blockSpan) bool {
 	isExpired := t.expiryRule()

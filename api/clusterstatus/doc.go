@@ -30,7 +30,7 @@
 //     call the method from findings.go. A warning about one node's report needs only a case in
 //     nodefindings.go.
 //  3. Test it in the topic's test file. Call the method on a zero Status, as compaction_test.go does,
-//     or Judge with a state from cluster/state/statetest.
+//     or Judge with a state from cluster/state/statetest. The cases of nodefindings.go are in verify_test.go.
 //  4. For a new label, add a row to the table under MusterUnhealthy in docs/runbooks.md and a fault to
 //     faultCases in cmd/muster/e2e/alerts_test.go, and raise the number of labels in metrics_test.go.
 //
@@ -38,6 +38,7 @@
 // of its own. Warnings raise no alert. A separate alert needs a metric, a rule in
 // docs/monitoring/rules.yml, a test in docs/monitoring/rules_test.yml and a section in docs/runbooks.md.
 //
-// If the members do not report the fact yet, add a field to Report in proto/clusterpb. A fact that
+// If the members do not report the fact yet, add a field to Report in proto/clusterpb, and set it in
+// cmd/muster/server/report.go. A fact that
 // only the responding node knows is a field of StatusInputs, which api/admin/status.go sets.
 package clusterstatus

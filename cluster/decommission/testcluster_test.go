@@ -63,7 +63,10 @@ func newTestCluster(t *testing.T) *testCluster {
 type adoptedUploads struct{ *testCluster }
 
 func (a adoptedUploads) MustShip(adopted.StoreID, tsdb.Key) bool { return a.cfg.Bucket != nil }
-func (adoptedUploads) MayDelete(tsdb.Key, ulid.ULID) bool        { return false }
+
+func (a adoptedUploads) MustKeep(adopted.StoreID, tsdb.Key, ulid.ULID) bool {
+	return a.cfg.Bucket != nil
+}
 
 func (b *testCluster) start(name string) *testNode {
 	t, dir := b.t, b.t.TempDir()

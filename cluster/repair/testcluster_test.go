@@ -130,9 +130,8 @@ func (b *testCluster) reopen(i int, stopped func()) *testNode {
 
 func (*testNode) MustShip(adopted.StoreID, tsdb.Key) bool { return true }
 
-// MayDelete implements adopted.Bucket. It reports whether the blocks that this node keeps for removed nodes
-// are in the bucket, and may therefore be deleted.
-func (p *testNode) MayDelete(tsdb.Key, ulid.ULID) bool { return !p.unshipped }
+// MustKeep implements adopted.Bucket. It reports whether the bucket lacks the blocks that this node keeps for removed nodes.
+func (p *testNode) MustKeep(adopted.StoreID, tsdb.Key, ulid.ULID) bool { return p.unshipped }
 
 func (b *testCluster) server(p *testNode) *Server {
 	return NewServer(func() *state.State { return cmp.Or(p.behind.Load(), b.State()) }, p.DB, p.marks, p.missed, p.kept)

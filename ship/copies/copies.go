@@ -1,15 +1,17 @@
 // Package copies tells a node's storage which of its blocks have a copy in the bucket.
 //
-// This file and tsdb/bucket.go hold the whole rule for deleting a local block. This file establishes the facts, and
-// that one combines them with a block's age:
+// This file and tsdb/bucket.go hold the rule for deleting a local block whose samples are still wanted. This file
+// establishes the facts, and that file combines them with a block's age:
 //
-//	retention            needs MayDelete, and no suspicion
-//	drop for disk space  needs Uploaded, and neither a doubt nor a suspicion
-//	removal of the node  needs HasCopy; other blocks are copied to another node
+//	retention                      needs MayDelete, and no suspicion
+//	drop for disk space            needs Uploaded, and neither a doubt nor a suspicion
+//	removal of the node            needs HasCopy; other blocks are copied to another node
+//	expiry of an adopted block     waits while MustKeep
 //
-// A new condition on the bucket belongs in one of these methods. A new fact needs a method of tsdb.Bucket and a
-// parameter of New, so that the compiler demands it. The table test in cmd/muster/server/localblocks_test.go has a row or
-// a column for each.
+// Merges and erasures replace blocks, and a tenant's deletion removes them regardless.
+//
+// A state of the bucket that must keep all blocks belongs in Doubted. A new fact needs a method of tsdb.Bucket or of
+// Node, so that the compiler demands it, and a row or a column in cmd/muster/server/localblocks_test.go.
 package copies
 
 import (
@@ -67,7 +69,7 @@ func (c *Copies) Uploaded(key tsdb.Key, block ulid.ULID) bool {
 
 // MayDelete reports whether a block has been in the bucket long enough for its readers to discover it.
 func (c *Copies) MayDelete(key tsdb.Key, block ulid.ULID) bool {
-	if c.ledger.Doubted() || c.ledger.Held() {
+	if c.Doubted() || c.ledger.Held() {
 		return false // the bucket that got the uploads may have been lost
 	}
 	e, recorded := c.ledger.Entry(key.Tenant, key.Incarnation, block)
@@ -104,6 +106,11 @@ func (c *Copies) MustShip(id adopted.StoreID, key tsdb.Key) bool {
 	s := st.StoreByID(id[:])
 	return s != nil && !s.GetInBucket() && st.Holder(ring.Store(s.GetNumber())) == nil &&
 		st.TenantWithData(key.Tenant).GetIncarnation() == key.Incarnation
+}
+
+// MustKeep reports whether an adopted block must stay, because this node uploads it and the bucket cannot replace it yet.
+func (c *Copies) MustKeep(id adopted.StoreID, key tsdb.Key, block ulid.ULID) bool {
+	return c.MustShip(id, key) && !c.MayDelete(key, block)
 }
 
 // Ship uploads the blocks that are missing from the bucket, and verifies them.

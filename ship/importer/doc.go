@@ -14,5 +14,6 @@
 //   - listing and undoing imports: undo.go
 //
 // A new check belongs in ImportBlock.checkEach if it needs the series, and in Importer.Receive if it must not trust the
-// client. Package overlap compares an import with the tenant's samples.
+// client. checkEach also visits the series that are not selected, without the added labels, and Receive parses no
+// series. Package overlap compares an import with the tenant's samples.
 package importer

@@ -13,8 +13,8 @@ import (
 type Bucket interface {
 	// MustShip reports whether this node must upload a tenant's blocks in a store.
 	MustShip(StoreID, tsdb.Key) bool
-	// MayDelete reports whether such a block may be deleted.
-	MayDelete(key tsdb.Key, block ulid.ULID) bool
+	// MustKeep reports whether a block of a store must stay, although it has expired.
+	MustKeep(id StoreID, key tsdb.Key, block ulid.ULID) bool
 }
 
 func (c *Config) mustShip(id StoreID, key tsdb.Key) bool {
@@ -54,7 +54,7 @@ func (s *Stores) awaitsUpload(id StoreID, key tsdb.Key, block ulid.ULID) bool {
 	of := s.stores[id]
 	readable := of != nil && of.seal != nil && of.has(key, block)
 	s.mu.RUnlock()
-	return readable && s.cfg.mustShip(id, key) && !s.cfg.Bucket.MayDelete(key, block)
+	return readable && s.cfg.Bucket != nil && s.cfg.Bucket.MustKeep(id, key, block)
 }
 
 // storeAwaitsUpload reports whether any block of a store is waiting for upload.

@@ -17,7 +17,7 @@ type safeBlocks map[ulid.ULID]bool
 
 func (safeBlocks) MustShip(StoreID, tsdb.Key) bool { return true }
 
-func (s safeBlocks) MayDelete(_ tsdb.Key, id ulid.ULID) bool { return s[id] }
+func (s safeBlocks) MustKeep(_ StoreID, _ tsdb.Key, id ulid.ULID) bool { return !s[id] }
 
 // rebuilt returns a Stores with three blocks that this node must upload.
 func rebuilt(t *testing.T) (*Stores, []blockdir.Block, safeBlocks) {
