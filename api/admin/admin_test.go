@@ -90,7 +90,7 @@ func TestStatus(t *testing.T) {
 		if !st.Healthy || st.Cluster != "test" || st.Leader != "n1" || st.FailureTolerance != 0 || st.Revision == 0 {
 			t.Errorf("status %+v", st)
 		}
-		if len(st.Rings) != 1 || st.Rings[0] != (clusterstatus.RingStatus{"default", st.Rings[0].Revision, 1, 64, 0, 0, nil}) || st.Rings[0].Revision == 0 {
+		if len(st.Rings) != 1 || st.Rings[0] != (clusterstatus.RingStatus{Name: "default", Revision: st.Rings[0].Revision, ReplicationFactor: 1, Slots: 64}) || st.Rings[0].Revision == 0 {
 			t.Errorf("rings %+v", st.Rings)
 		}
 		n := st.Nodes[0]

@@ -168,7 +168,7 @@ func TestAConfinedTenantsBacklogIsStoppedDuringItsCompaction(t *testing.T) {
 					noisy.late += sixtyFourth / 4
 				}
 			}
-			require.Less(t, n.used()/sixtyFourth, int64(isolatedParts))
+			require.Less(t, n.used()/sixtyFourth, isolatedParts)
 		}
 		n.run(2 * compactAfter)
 		require.Greater(t, noisy.compactions, 1)
