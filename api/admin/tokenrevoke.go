@@ -23,7 +23,7 @@ type Revocation struct {
 // RevokedUse describes the last use of a revoked tenant token.
 type RevokedUse struct {
 	LastUse
-	// Writing is true if senders still write with the token. It is nil in the responses of release 0.8.0.
+	// Writing is true if senders still write with the token. It is nil while that is undecided, and from release 0.8.0.
 	Writing *bool `json:"writing,omitempty"`
 	// Replacement is the token from a later rotation that was used last.
 	Replacement *Replacement `json:"replacement,omitempty"`
@@ -165,8 +165,14 @@ func (a *api) revokedUse(ctx context.Context, t *clusterpb.Tenant, token *cluste
 	}
 	own := uses.Of(token)
 	writes := uses.WritesOf(token)
-	writing := writes != nil && !state.TokenExpired(token, a.node.Time().UnixMilli()) && tokenuse.StillWrites(writes.Last, uses.WritesOf(next))
-	out := &RevokedUse{LastUse: lastUseOf(own), Writing: &writing, Missing: missing}
+	activity := tokenuse.Idle
+	if writes != nil && !state.TokenExpired(token, a.node.Time().UnixMilli()) {
+		activity = tokenuse.ActivityOf(writes.Last, uses.WritesOf(next))
+	}
+	out := &RevokedUse{LastUse: lastUseOf(own), Missing: missing}
+	if activity != tokenuse.Undecided {
+		out.Writing = new(activity == tokenuse.Writing)
+	}
 	if next != nil {
 		out.Replacement = &Replacement{ID: next.GetId(), WroteSince: uses.Of(next).Write > own.Write, ReadSince: uses.Of(next).Read > own.Read}
 	}

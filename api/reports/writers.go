@@ -65,16 +65,19 @@ func (r *Writers) Warnings(ctx context.Context, st, next *state.State) []string 
 			warnings = append(warnings, fmt.Sprintf("the values of the label %s were not checked in %s, whose senders may be refused", label, state.ShortList(unread)))
 		}
 	}
-	found, replaced := effects{}, effects{}
+	found, undecided, replaced := effects{}, effects{}, effects{}
 	accepted := acceptedWrites(next, writers)
 	for _, w := range writers {
 		home, refusal := w.RequestTenant(next)
-		if refusal != "" && isReplaced(w, accepted[w.Tenant]) {
-			replaced.add(w, "are refused if "+refusal)
-			continue
-		}
 		if refusal != "" {
-			found.add(w, "are refused and drop their samples, because "+refusal)
+			switch activityOf(w, accepted[w.Tenant]) {
+			case tokenuse.Writing:
+				found.add(w, "are refused and drop their samples, because "+refusal)
+			case tokenuse.Undecided:
+				undecided.add(w, "are refused if "+refusal)
+			case tokenuse.Idle:
+				replaced.add(w, "are refused if "+refusal)
+			}
 			continue
 		}
 		if home != w.Tenant && (w.From == "" || relabels) {
@@ -84,9 +87,12 @@ func (r *Writers) Warnings(ctx context.Context, st, next *state.State) []string 
 			found.addSplit(next, w, slices.DeleteFunc(slices.Clone(values[w.Tenant]), func(to string) bool { return to == home }))
 		}
 	}
+	const since = "the last such write was %s ago, and an accepted credential has written since"
+	recheck := fmt.Sprintf("; both were in use at once, so check again in %.0fs whether every sender has switched", tokenuse.AlongsideFor.Seconds())
 	return slices.Concat(
 		found.texts("their last write was %s ago"),
-		replaced.texts("the last such write was %s ago, and an accepted credential has written since"),
+		undecided.texts(since+recheck),
+		replaced.texts(since),
 		warnings,
 	)
 }
@@ -102,9 +108,13 @@ func acceptedWrites(next *state.State, writers []tenancy.CurrentWriter) map[stri
 	return accepted
 }
 
-// isReplaced reports whether a writer has stopped, and an accepted writer of its tenant has written since.
-func isReplaced(w tenancy.CurrentWriter, accepted []tokenuse.Writes) bool {
-	return slices.ContainsFunc(accepted, func(other tokenuse.Writes) bool { return !tokenuse.StillWrites(w.Age, &other) })
+// activityOf judges a current writer by the accepted writers of its tenant, any of which may have replaced it.
+func activityOf(w tenancy.CurrentWriter, accepted []tokenuse.Writes) tokenuse.Activity {
+	activity := tokenuse.Writing
+	for _, other := range accepted {
+		activity = max(activity, tokenuse.ActivityOf(w.Age, &other))
+	}
+	return activity
 }
 
 // mergeWriters combines the members' entries of each writer, whose requests a load balancer may spread.

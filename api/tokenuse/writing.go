@@ -9,9 +9,8 @@ import (
 const (
 	// RecentWrite is how long a credential without a replacement counts as writing.
 	RecentWrite = 5 * time.Minute
-	// alongsideFor is the same for a credential that has written alongside its replacement. It exceeds a scrape
-	// interval of one minute.
-	alongsideFor = 90 * time.Second
+	// AlongsideFor is how long a credential stays Undecided. It exceeds a scrape interval of one minute.
+	AlongsideFor = 90 * time.Second
 	// maxOverlap is how long a single sender may use both credentials while it switches.
 	maxOverlap = time.Second
 )
@@ -19,16 +18,30 @@ const (
 // Writes holds the ages of a credential's first and last recorded writes.
 type Writes struct{ First, Last time.Duration }
 
-// StillWrites reports whether senders still write with a credential whose last write has the given age. The replacement
-// is nil if there is none, or if it has not written. An idle credential may yet belong to a client that runs rarely.
-func StillWrites(age time.Duration, replacement *Writes) bool {
+// An Activity tells whether senders still write with a credential. A higher value is nearer to idle.
+type Activity int
+
+const (
+	// Writing is the activity of a credential that has written recently, and after any replacement.
+	Writing Activity = iota
+	// Undecided is the activity of a credential that has recently written alongside its replacement. All its senders
+	// may have switched, or one may be between two writes.
+	Undecided
+	// Idle is the activity of any other credential. It may yet belong to a client that runs rarely.
+	Idle
+)
+
+// ActivityOf judges a credential whose last write has the given age. The replacement is nil if there is none, or if it
+// has not written.
+func ActivityOf(age time.Duration, replacement *Writes) Activity {
+	isReplaced := replacement != nil && replacement.Last < age
 	switch {
-	case replacement == nil || replacement.Last >= age:
-		return age <= RecentWrite
-	case replacement.First-age >= maxOverlap: // several senders had the credential, and only some may have switched
-		return age <= alongsideFor
+	case !isReplaced && age <= RecentWrite:
+		return Writing
+	case isReplaced && replacement.First-age >= maxOverlap && age <= AlongsideFor:
+		return Undecided
 	default:
-		return false
+		return Idle
 	}
 }
 

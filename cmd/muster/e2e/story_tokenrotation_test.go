@@ -66,7 +66,7 @@ func TestRevokeAcceptsAnUnambiguousName(t *testing.T) {
 }
 
 func TestALossIsClaimedOnlyForACredentialThatStillWrites(t *testing.T) {
-	const loss = "drop their samples"
+	const loss, undecided = "drop their samples", "may still be in use|check again in 90s"
 	for _, kind := range []string{"token", "header"} {
 		t.Run(kind, func(t *testing.T) {
 			inBubble(t, func(t *testing.T) {
@@ -96,9 +96,12 @@ func TestALossIsClaimedOnlyForACredentialThatStillWrites(t *testing.T) {
 				require.NotContains(t, dryRun(), loss)
 
 				write(old...) // a second sender has the old credential
-				write("Authorization", "Bearer "+next)
 				require.Contains(t, dryRun(), loss)
+				write("Authorization", "Bearer "+next) // or the first had both for a while, as the manual advises
+				require.Regexp(t, undecided, dryRun())
+				require.NotContains(t, dryRun(), loss)
 				time.Sleep(2 * time.Minute)
+				require.NotRegexp(t, undecided, dryRun())
 				require.Contains(t, dryRun(), since)
 				require.NotContains(t, dryRun(), loss)
 			})
