@@ -1,0 +1,131 @@
+package summary
+
+import (
+	"math"
+	"time"
+)
+
+// outcome tells how a function's value for a window was determined.
+type outcome int
+
+const (
+	proven   outcome = iota // the value equals the engine's
+	noValue                 // the engine has no value either
+	unproven                // the engine's value might differ
+)
+
+func provenIf(isProven bool) outcome {
+	if isProven {
+		return proven
+	}
+	return unproven
+}
+
+// evaluate returns the value of a function for the parts of a window.
+func evaluate(function string, parts []part, window Period) (float64, outcome) {
+	if KindOf(function) == counter {
+		return extrapolate(parts, window, function == "rate")
+	}
+	total := join(parts)
+	if total.count == 0 {
+		return 0, noValue
+	}
+	switch function {
+	case "min_over_time":
+		return total.min, proven
+	case "max_over_time":
+		return total.max, proven
+	case "count_over_time":
+		return float64(total.count), proven
+	case "avg_over_time":
+		return total.sum / float64(total.count), provenIf(total.size < 1<<53)
+	default:
+		return total.provenSum()
+	}
+}
+
+// provenSum returns the engine's compensated sum, which adds the same values in another grouping. Each of the two sums
+// keeps the exact errors of its additions, but may round while it adds up these errors.
+func (p *part) provenSum() (float64, outcome) {
+	const (
+		roundoff = 0x1p-53 // the largest relative error of one addition
+		maxSize  = 1e300   // no sum of smaller values overflows
+	)
+	if p.size >= maxSize {
+		return 0, unproven
+	}
+	if math.IsNaN(p.nan) {
+		return p.nan + p.sum, proven // any addition only sets the NaN's quiet bit
+	}
+	n := float64(p.count)
+	// All errors are multiples of the last bit of the smallest value. While their sum is below that value, it is exact,
+	// and both results are the correctly rounded sum.
+	if 8*n*roundoff*p.size <= p.least {
+		return p.sum + p.rest, proven
+	}
+	// Otherwise the two sums differ by less than the margin before their last rounding. See Ogita, Rump and Oishi,
+	// "Accurate Sum and Dot Product", on the algorithm Sum2.
+	margin := 16 * (n * roundoff) * (n * roundoff) * p.size
+	return p.sum + p.rest, provenIf(p.sum+(p.rest-margin) == p.sum+(p.rest+margin))
+}
+
+// extrapolate returns increase or rate. It must have the engine's operations in the engine's order, which
+// TestResultsEqualTheEnginesInEveryBit checks.
+func extrapolate(parts []part, window Period, perSecond bool) (float64, outcome) {
+	var oldest, newest *part
+	count := 0
+	for i := range parts {
+		if parts[i].count == 0 {
+			continue
+		}
+		if oldest == nil {
+			oldest = &parts[i]
+		}
+		newest = &parts[i]
+		count += newest.count
+	}
+	if count < 2 {
+		return 0, noValue
+	}
+	increase := addResets(newest.last-oldest.first, parts)
+	before := float64(oldest.firstTime-window.From+1) / 1000
+	after := float64(window.To-newest.lastTime) / 1000
+	sampled := float64(newest.lastTime-oldest.firstTime) / 1000
+	gap := sampled / float64(count-1)
+	if before >= gap*1.1 {
+		before = gap / 2
+	}
+	if increase > 0 && oldest.first >= 0 {
+		sinceZero := sampled * (oldest.first / increase)
+		if sinceZero < before {
+			before = sinceZero
+		}
+	}
+	if after >= gap*1.1 {
+		after = gap / 2
+	}
+	factor := (sampled + before + after) / sampled
+	if perSecond {
+		factor /= (time.Duration(window.To-window.From+1) * time.Millisecond).Seconds()
+	}
+	return increase * factor, proven
+}
+
+// addResets adds the value before each reset, in the order of time.
+func addResets(increase float64, parts []part) float64 {
+	previous := math.Inf(-1)
+	for i := range parts {
+		p := &parts[i]
+		if p.count == 0 {
+			continue
+		}
+		if p.first < previous {
+			increase += previous
+		}
+		for _, v := range p.resets {
+			increase += v
+		}
+		previous = p.last
+	}
+	return increase
+}

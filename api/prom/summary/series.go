@@ -1,0 +1,101 @@
+package summary
+
+import (
+	"unsafe"
+
+	"github.com/prometheus/prometheus/model/value"
+	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+)
+
+// Series holds the summaries of one series at a time, for each interval of a table.
+type Series struct {
+	table *Table
+	parts []part
+}
+
+// NewSeries returns an empty Series for the table's grid and kind.
+func (t *Table) NewSeries() *Series {
+	return &Series{table: t, parts: make([]part, t.grid.intervals())}
+}
+
+// MaxBytes returns an upper bound on the memory of the Series.
+func (s *Series) MaxBytes() int64 {
+	perPart := int64(unsafe.Sizeof(part{}))
+	if s.table.kind == counter {
+		perPart += 8 * maxResets
+	}
+	return int64(len(s.parts)) * perPart
+}
+
+// Reset removes all samples.
+func (s *Series) Reset() {
+	for i := range s.parts {
+		s.parts[i] = part{resets: s.parts[i].resets[:0]}
+	}
+}
+
+// Fold adds the samples of intervals that are still empty. No sample may precede the first window. Fold returns false
+// for a histogram, for a value that the kind cannot summarise, and if the iterator fails.
+func (s *Series) Fold(it chunkenc.Iterator) bool {
+	grid, kind := &s.table.grid, s.table.kind
+	interval := 0
+	p, end := &s.parts[0], grid.end(0)
+	for typ := it.Next(); typ != chunkenc.ValNone; typ = it.Next() {
+		if typ != chunkenc.ValFloat {
+			return false
+		}
+		t, v := it.At()
+		for t >= end {
+			interval++
+			if interval == len(s.parts) {
+				return true
+			}
+			p, end = &s.parts[interval], grid.end(interval)
+		}
+		if !value.IsStaleNaN(v) && !p.add(kind, t, v) {
+			return false
+		}
+	}
+	return it.Err() == nil
+}
+
+// Reuse adds the reused segments of a row of an older table with the same kind and width of segments. reused has one
+// element per segment of the new table. Reuse reports whether these segments have a sample.
+func (s *Series) Reuse(old *Table, row int, reused []bool) (found bool) {
+	grid := &s.table.grid
+	shift := int((old.grid.Segments.Start-grid.Segments.Start)/grid.Segments.Interval) - old.grid.Ends.Count
+	var unused part
+	for d := old.decoder(row); d.next(); {
+		segment := d.interval + shift
+		if segment < 0 || segment >= len(reused) || !reused[segment] {
+			d.read(&unused)
+			continue
+		}
+		d.read(&s.parts[grid.Ends.Count+segment])
+		found = true
+	}
+	return found
+}
+
+// Evaluate appends a function's value at the end of each window to points, for a row of the table. It returns false if
+// a value might differ from the engine's. The function must have the table's kind.
+func (s *Series) Evaluate(points []promql.FPoint, function string, row int) ([]promql.FPoint, bool) {
+	s.Reset()
+	for d := s.table.decoder(row); d.next(); {
+		d.read(&s.parts[d.interval])
+	}
+	grid := &s.table.grid
+	for i := range grid.Ends.Count {
+		from, to := grid.window(i)
+		window := Period{grid.start(i), grid.Ends.At(i)}
+		v, result := evaluate(function, s.parts[from:to], window)
+		if result == unproven {
+			return points, false
+		}
+		if result == proven {
+			points = append(points, promql.FPoint{T: window.To, F: v})
+		}
+	}
+	return points, true
+}
