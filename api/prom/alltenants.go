@@ -19,6 +19,7 @@ import (
 type allTenantsSet struct {
 	ctx       context.Context // context of the Select call, which outlives the set
 	querier   *querier
+	from      selectFunc
 	label     string
 	remaining []*clusterpb.Tenant
 	req       *peerpb.SelectRequest
@@ -36,12 +37,6 @@ type pendingTenant struct {
 	sets   []storage.SeriesSet // one result per list of matchers in allTenantsSet.parts
 }
 
-func newAllTenantsSet(ctx context.Context, q *querier, label string, tenants []*clusterpb.Tenant, req *peerpb.SelectRequest, parts [][]*peerpb.Matcher, sorted bool) *allTenantsSet {
-	s := &allTenantsSet{ctx: ctx, querier: q, label: label, remaining: tenants, req: req, parts: parts, sorted: sorted}
-	s.prefetch()
-	return s
-}
-
 func (s *allTenantsSet) prefetch() {
 	for len(s.prefetched) < tenantsAtOnce && len(s.remaining) > 0 {
 		t := s.remaining[0]
@@ -49,7 +44,7 @@ func (s *allTenantsSet) prefetch() {
 		next := pendingTenant{tenant: t.GetId()}
 		for _, ms := range s.parts {
 			s.req.Matchers = ms
-			next.sets = append(next.sets, s.querier.selectFrom(s.ctx, t, s.req))
+			next.sets = append(next.sets, s.from(s.ctx, t, s.req))
 		}
 		s.prefetched = append(s.prefetched, next)
 	}

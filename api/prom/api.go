@@ -59,6 +59,8 @@ type Config struct {
 	Memory *budget.Memory
 	// HeadSeries returns the number of a tenant's series in this node's memory. If it is nil, queries get no precheck.
 	HeadSeries func(tsdb.Key) uint64
+	// Summaries has the limits for summaries of long ranges. The zero value selects the defaults.
+	Summaries SummaryLimits
 	// LogSlowerThan is the duration above which a query is logged. If it is 0, no query is logged.
 	LogSlowerThan time.Duration
 	// Version is muster's version, as reported by the buildinfo endpoint.
@@ -71,6 +73,7 @@ type Config struct {
 
 func (c Config) withDefaults() Config {
 	c.MemberTimeout = cmp.Or(c.MemberTimeout, 10*time.Second)
+	c.Summaries = cmp.Or(c.Summaries, defaultSummaryLimits)
 	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	if c.Now == nil {
 		c.Now = time.Now

@@ -48,13 +48,20 @@ func (c *cacheLookup) reusesSteps() bool { return c != nil && c.entry != nil }
 func (a *API) ClearResultCache() { a.results.Clear() }
 
 func (e *rangeEvaluation) mayUseCache(header http.Header) bool {
-	if !state.CachesResults(e.state) {
-		e.api.results.Clear()
+	return e.allowsCache(header) && e.steps.End()-e.steps.Start > uncachedRange.Milliseconds()
+}
+
+func (q *query) allowsCache(header http.Header) bool {
+	if !state.CachesResults(q.state) {
+		q.api.results.Clear()
 		return false
 	}
 	noStore := strings.Contains(strings.ToLower(strings.Join(header.Values("Cache-Control"), ",")), "no-store")
-	long := e.steps.End()-e.steps.Start > uncachedRange.Milliseconds()
-	return long && !noStore && !e.scope.all && e.votes.Mode == dedup.DetectDisputes
+	return !noStore && !q.scope.all && q.votes.Mode == dedup.DetectDisputes
+}
+
+func (v completeness) isCacheable() bool {
+	return len(v.missing) == 0 && !v.outdated && !v.disputed && !v.undecided
 }
 
 // lookUp fetches the current stamps, and validates the query's cached result with them. It returns nil if the query
@@ -77,7 +84,7 @@ func (e *rangeEvaluation) lookUp(ctx context.Context, header http.Header) *cache
 	}
 	for _, t := range tenants {
 		for i, reach := range reaches {
-			stamps := e.fetchStamps(ctx, t, e.stamped[i].Begin, e.stamped[i].End)
+			stamps, _ := e.fetchStamps(ctx, t, e.stamped[i].Begin, e.stamped[i].End)
 			c.inputs = append(c.inputs, resultcache.NewInput(reach, stamps))
 			if len(c.inputs) == 1 {
 				c.silent = len(e.failedMembers)
@@ -85,7 +92,7 @@ func (e *rangeEvaluation) lookUp(ctx context.Context, header http.Header) *cache
 		}
 	}
 	c.reads, e.reads = e.reads, nil
-	if !e.matchesStamps(c.stampReads) {
+	if !e.matchesStamps(c.stampReads, e.reads) {
 		return nil
 	}
 	c.entry, c.valid = resultcache.Best(e.api.results.Get(c.key), e.steps, c.inputs)
@@ -102,21 +109,31 @@ func (e *rangeEvaluation) selectedTenants() []*clusterpb.Tenant {
 }
 
 func (e *rangeEvaluation) cacheKey(tenants []*clusterpb.Tenant) resultcache.Key {
+	key := e.sourcesKey(tenants)
+	key.TenantLabel = e.scope.addsTenantLabel()
+	key.Expression, key.Lookback = e.text, e.lookback
+	key.Interval, key.Phase = e.steps.Interval, e.steps.Start%e.steps.Interval
+	return key
+}
+
+// sourcesKey returns the part of a cache key that does not depend on the expression.
+func (q *query) sourcesKey(tenants []*clusterpb.Tenant) resultcache.Key {
 	var sources []byte
 	for _, t := range tenants {
 		sources = fmt.Appendf(sources, "%s/%d/%d|", t.GetId(), t.GetIncarnation(), t.GetDeletions().GetRevision())
 	}
-	sender := e.state.Tenant(e.scope.tenant)
+	sender := q.state.Tenant(q.scope.tenant)
 	return resultcache.Key{
 		Tenant:  tsdb.Key{Tenant: sender.GetId(), Incarnation: sender.GetIncarnation()},
-		Sources: string(sources), TenantLabel: e.scope.addsTenantLabel(), Settings: e.state.Settings().GetVersion(),
-		Expression: e.text, Lookback: e.lookback, Interval: e.steps.Interval, Phase: e.steps.Start % e.steps.Interval,
+		Sources: string(sources), Settings: q.state.Settings().GetVersion(),
 	}
 }
 
 // countAsReads makes the requests for stamps stand for the selects that the cache saves. Completeness is never cached.
 func (q *query) countAsReads(reads []*tenantRead) {
+	q.mu.Lock()
 	q.reads = append(q.reads, reads...)
+	q.mu.Unlock()
 	for _, read := range reads {
 		if b := read.bucket; b != nil && b.hasBlocks {
 			q.bucket.note(nil, b.infos)
@@ -162,7 +179,7 @@ func (e *rangeEvaluation) store(c *cacheLookup, matrix promql.Matrix, v complete
 	results := e.api.results
 	e.api.metrics.cacheHits.Add(float64(e.work.cachedSteps))
 	e.api.metrics.cacheMisses.Add(float64(e.steps.Count - e.work.cachedSteps))
-	if len(v.missing) > 0 || v.outdated || v.disputed || v.undecided || pieces.DescribeRange(e.annotations, e.expr) || !e.matchesStamps(c.stampReads) {
+	if !v.isCacheable() || pieces.DescribeRange(e.annotations, e.expr) || !e.matchesStamps(c.stampReads, e.reads) {
 		return
 	}
 	if e.release != nil {

@@ -78,6 +78,34 @@ func TestCachedGraphsFollowRandomChanges(t *testing.T) {
 	}
 }
 
+func TestCachedSummariesFollowRandomChanges(t *testing.T) {
+	testkit.Long(t)
+	exprs := []string{
+		"increase(m[10h])", "sum(rate(m[3h] offset 2h))", "sum_over_time(m[9h]) / count_over_time(m[9h])", "avg_over_time(m[4h])",
+		"max_over_time(m[8h] offset -20m) - min_over_time(m[2h])", `count_over_time({i="1"}[6h])`, "rate(h[5h])",
+	}
+	for _, nodes := range []int{3, 5} {
+		testkit.Bubble(t, func(t *testing.T) {
+			b := newCachingCluster(t, nodes, cacheAllSummaries)
+			key := b.AddTenant("a")
+			rnd := rand.New(rand.NewPCG(uint64(nodes), 1))
+			h := b.members[0].api.Tenant("a")
+			hits := 0
+			for range 200 {
+				changeRandomly(b, key, rnd)
+				at := ms(time.Duration(rnd.Int64N(int64(40*time.Minute)))) / 1000
+				for _, expr := range exprs {
+					_, segments := b.members[0].summarised(h, "query", instant(expr, "time", fmt.Sprint(at)))
+					hits += segments
+				}
+				form := fmt.Sprintf("query=%s&start=%d&end=%d&step=420", url.QueryEscape(exprs[rnd.IntN(len(exprs))]), at-1500, at)
+				b.members[0].summarised(h, "query_range", form)
+			}
+			require.Greater(t, hits, 200*(40+12+36+32+8)/3)
+		})
+	}
+}
+
 func changeRandomly(b *testCluster, key tsdb.Key, rnd *rand.Rand) {
 	age := time.Duration(rnd.Int64N(int64(11 * time.Hour)))
 	id := fmt.Sprint(rnd.IntN(4))

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/promql/promqltest"
@@ -24,6 +25,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
@@ -36,17 +39,31 @@ var corpusSeed = flag.Uint64("corpus-seed", 1, "random seed for the replicas of 
 // It uses the real clock, because the corpus starts subtests, which a bubble does not allow.
 func TestThePromQLCorpusPassesWithEachSampleOnTwoReplicas(t *testing.T) {
 	testkit.Long(t)
+	runCorpus(t, SummaryLimits{})
+}
+
+// TestThePromQLCorpusPassesWithSummaries summarises and caches all ranges from eight seconds.
+func TestThePromQLCorpusPassesWithSummaries(t *testing.T) {
+	testkit.Long(t)
+	require.Greater(t, runCorpus(t, SummaryLimits{MinSegment: time.Second}), 100.0)
+}
+
+// runCorpus returns the number of segments that came from the cache.
+func runCorpus(t *testing.T, limits SummaryLimits) float64 {
 	t.Logf("-corpus-seed=%d", *corpusSeed)
-	c := &corpus{T: t, unseen: maps.Clone(corpusSkips), allFlags: promqltest.NewTestEngine(t, false, 0, promqltest.DefaultMaxSamplesPerQuery)}
+	c := &corpus{T: t, limits: limits, unseen: maps.Clone(corpusSkips), allFlags: promqltest.NewTestEngine(t, false, 0, promqltest.DefaultMaxSamplesPerQuery)}
 	promqltest.RunBuiltinTestsWithStorage(c, c, func(testing.TB) storage.Storage { return newCorpusStorage(c.cluster, c.rnd) })
 	require.Empty(t, c.unseen, "corpusSkips names files that the corpus does not have")
+	return c.cachedSegments
 }
 
 // corpus is the test runner and the query engine for promqltest.
 type corpus struct {
 	*testing.T
-	allFlags promql.QueryEngine // the engine for which the corpus is written
-	unseen   map[string]corpusSkip
+	allFlags       promql.QueryEngine // the engine for which the corpus is written
+	unseen         map[string]corpusSkip
+	limits         SummaryLimits
+	cachedSegments float64
 
 	// The remaining fields belong to the current file.
 	cluster     *testCluster
@@ -63,12 +80,17 @@ func (c *corpus) Run(file string, run func(*testing.T)) bool {
 		now := time.Unix(1, 0) // the samples start at the Unix epoch
 		c.cluster = newTestClusterAt(t, now, 3, 3, func(cfg *Config) {
 			cfg.Now, cfg.Memory, cfg.Dial = func() time.Time { return now }, fixedMemory(1<<30), c.dial
+			cfg.Summaries = c.limits
 		})
+		c.cluster.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion})
 		c.rnd, c.needed = rand.New(rand.NewPCG(*corpusSeed, 0)), map[string]bool{}
 		for _, expr := range corpusSkips[file].exprs {
 			c.needed[caseOf(expr)] = false
 		}
 		run(t)
+		for _, m := range c.cluster.members {
+			c.cachedSegments += testutil.ToFloat64(m.api.metrics.cacheHits)
+		}
 		for expr, needed := range c.needed {
 			if !needed {
 				t.Errorf("%s did not run or does not need %s: remove it from corpusSkips", expr, corpusSkips[file].flag)
@@ -97,7 +119,10 @@ func (c *corpus) dial(ctx context.Context, node string) (*grpc.ClientConn, error
 	return c.cluster.dial(ctx, node)
 }
 
-var atModifier = regexp.MustCompile(` @ -?[\d.]+`)
+var (
+	atModifier         = regexp.MustCompile(` @ -?[\d.]+`)
+	summarisedFunction = regexp.MustCompile(`rate|increase|_over_time`)
+)
 
 // caseOf returns the same text for an expression and for its variants with @, which promqltest also runs.
 func caseOf(text string) string {
@@ -124,6 +149,11 @@ func (c *corpus) NewRangeQuery(ctx context.Context, s storage.Queryable, _ promq
 // gets the result of its own engine and storage.
 func (c *corpus) query(ctx context.Context, s *corpusStorage, text string, prepare prepareFunc) *corpusQuery {
 	api := c.chooseMember(s).api
+	if c.limits.MinSegment > 0 && summarisedFunction.MatchString(text) {
+		for range 2 { // the third query reuses segments
+			c.onMember(ctx, api, s.key.Tenant, text, prepare).Close()
+		}
+	}
 	got, name := c.onMember(ctx, api, s.key.Tenant, text, prepare), wholeFile
 	if _, all := c.needed[name]; !all && len(c.needed) > 0 {
 		name = caseOf(text)

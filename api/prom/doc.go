@@ -43,7 +43,9 @@
 // keeps only the labels and samples that it needs (reducer.go). A range query continues in shorter
 // pieces (rangequery.go).
 //
-// A long range query takes the steps whose samples have not changed from the result cache (cachedquery.go).
+// A long range query takes the steps whose samples have not changed from the result cache (cachedquery.go). A
+// range function over a long window is computed from summaries (summarised.go), which are cached in the same way
+// (cachedsummaries.go).
 //
 // Samples older than the tenant's retention exist only in the bucket. If the node reads the
 // bucket, it is one more source of the merge (bucket.go); otherwise a response to a query that

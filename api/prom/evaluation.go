@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/prometheus/util/stats"
 
 	"github.com/muster-metrics/muster/api/prom/estimate"
+	"github.com/muster-metrics/muster/cluster/state"
 )
 
 // evaluation is a query with the parameters that instant and range queries share.
@@ -59,6 +60,7 @@ func (a *API) newEvaluation(q *query, r *http.Request) (_ *evaluation, err error
 		return nil, err
 	}
 	q.noteExpression(e.expr)
+	q.summaries.caches = q.allowsCache(r.Header)
 	return e, nil
 }
 
@@ -73,6 +75,8 @@ func (e *evaluation) respond(ctx context.Context, prepare prepareFunc) (*respons
 	}
 	out := e.newResponse(res.Value, res.Warnings, statistics)
 	out.release = pq.Close
+	out.work.cachedSteps = e.summaries.cachedSegments()
+	out.checked = e.storeSummaries
 	return out, nil
 }
 
@@ -81,6 +85,7 @@ func (e *evaluation) exec(ctx context.Context, prepare prepareFunc) (promql.Quer
 	patterns := e.patterns // the meter adds the same patterns in each call
 	m := estimate.NewMeter(ctx, e.query, &patterns, e.state.QuerySettings().Samples)
 	m.Reduce = e.reduce
+	e.summaries.enabled = e.maySummarise()
 	engine := e.api.engines.withMaxSamples(int(e.api.limits().Samples))
 	pq, err := prepare(engine, m, promql.NewPrometheusQueryOpts(e.stats == "all", e.lookback, nil), e.text)
 	if err != nil {
@@ -100,6 +105,13 @@ func (e *evaluation) exec(ctx context.Context, prepare prepareFunc) (promql.Quer
 		return nil, nil, res.Err
 	}
 	return pq, res, nil
+}
+
+// maySummarise reports whether range functions may be computed from summaries. The statistics count the samples that
+// the engine reads, and the fallbacks for large queries have no memory to spare.
+func (e *evaluation) maySummarise() bool {
+	isLarge := e.reduce || e.withoutSummaries || e.pieceLength.limit > 0
+	return state.CachesResults(e.state) && e.stats == "" && !e.scope.all && !isLarge
 }
 
 // newResponse applies the limit to a result. statistics may be nil.

@@ -94,7 +94,8 @@ func (q *query) fetchRangeStamp(ctx context.Context, r *http.Request) (*rangeSta
 	}
 	s.tenant = tenants[0]
 	q.stamped = append(q.stamped, period)
-	s.stamps = slices.DeleteFunc(q.fetchStamps(ctx, s.tenant, period.Begin, period.End), tsdb.Stamp.IsOpening)
+	stamps, _ := q.fetchStamps(ctx, s.tenant, period.Begin, period.End)
+	s.stamps = slices.DeleteFunc(stamps, tsdb.Stamp.IsOpening)
 	s.stampReads = stampReads{reads: q.reads, silent: len(q.failedMembers)}
 	q.reads = nil
 	return s, q.Failure()
@@ -102,7 +103,7 @@ func (q *query) fetchRangeStamp(ctx context.Context, r *http.Request) (*rangeSta
 
 // attach gives a response the stamp, if all reads have used the sources and the deletions that it describes.
 func (s *rangeStamp) attach(out *response) {
-	if s.tenant == nil || !s.query.matchesStamps(s.stampReads) {
+	if s.tenant == nil || !s.query.matchesStamps(s.stampReads, s.query.reads) {
 		return
 	}
 	out.checked = func(v completeness) {

@@ -32,7 +32,7 @@ func newMetrics(a *API, reg prometheus.Registerer) *metrics {
 		Name: "muster_query_cache_evictions_total", Help: "Cached query results that were evicted because the cache was full.",
 	}, func() float64 { return float64(a.results.Stats().Evictions) })
 	steps := auto.NewCounterVec(prometheus.CounterOpts{
-		Name: "muster_query_cache_steps_total", Help: "Steps of range queries that were looked up in the result cache, by result: hit or miss.",
+		Name: "muster_query_cache_steps_total", Help: "Steps of range queries and segments of long ranges that were looked up in the result cache, by result: hit or miss.",
 	}, []string{"result"})
 	return &metrics{
 		cacheHits:   steps.WithLabelValues("hit"),

@@ -21,7 +21,8 @@ import (
 // that are still running.
 type querier struct {
 	*query
-	mint, maxt int64
+	mint, maxt   int64
+	summaryReads map[summaryID]*summaryRead
 
 	mu      sync.Mutex
 	cancels []context.CancelFunc
@@ -74,17 +75,33 @@ func (q *querier) Select(ctx context.Context, sorted bool, hints *storage.Select
 		req.Limit, req.SkipChunks = int64(hints.Limit), hints.Func == "series"
 	}
 	ctx = q.untilClosed(ctx)
+	if s := q.newSummarisedSelect(ctx, hints, ms); s != nil {
+		return s.run(ctx, req, ms, sorted)
+	}
+	return q.selectTenants(ctx, req, ms, sorted, q.selectFrom)
+}
+
+// selectFunc selects the series of one tenant, with their stored labels and in label order.
+type selectFunc func(ctx context.Context, t *clusterpb.Tenant, template *peerpb.SelectRequest) storage.SeriesSet
+
+// selectTenants selects from each tenant in the query's scope. It sets the request's matchers.
+func (q *querier) selectTenants(ctx context.Context, req *peerpb.SelectRequest, ms []*labels.Matcher, sorted bool, from selectFunc) storage.SeriesSet {
 	if !q.scope.addsTenantLabel() {
 		req.Matchers = read.EncodeMatchers(ms)
 		tenants := q.tenants(nil)
 		if len(tenants) == 0 {
 			return storage.EmptySeriesSet()
 		}
-		return q.selectFrom(ctx, tenants[0], req)
+		return from(ctx, tenants[0], req)
 	}
 	label := q.state.Settings().GetTenantLabel()
 	inner, chosen := splitTenant(ms, label)
-	return newAllTenantsSet(ctx, q, label, q.tenants(chosen), req, operatorParts(inner, label), sorted)
+	set := &allTenantsSet{
+		ctx: ctx, querier: q, from: from, label: label, remaining: q.tenants(chosen), req: req,
+		parts: operatorParts(inner, label), sorted: sorted,
+	}
+	set.prefetch()
+	return set
 }
 
 // selectFrom selects a tenant's series from every member that may hold them, and from the bucket.

@@ -33,15 +33,17 @@ type query struct {
 	scope scope
 	state *state.State
 
-	running   sync.WaitGroup
-	account   *budget.Account // tracks the memory that this query uses
-	patterns  budget.Patterns // the query's regular expressions, whose memory is charged to its account
-	stepBytes int64           // estimated memory of the evaluation, if it has several steps
-	reduce    bool            // whether aggregations get reduced series; see reducer
-	canReduce bool            // whether another attempt with reduce would need less memory
-	selected  atomic.Int64    // number of series that the selectors have matched so far
-	votes     dedup.Votes
-	bucket    bucketReads
+	running          sync.WaitGroup
+	account          *budget.Account // tracks the memory that this query uses
+	patterns         budget.Patterns // the query's regular expressions, whose memory is charged to its account
+	stepBytes        int64           // estimated memory of the evaluation, if it has several steps
+	reduce           bool            // whether aggregations get reduced series; see reducer
+	canReduce        bool            // whether another attempt with reduce would need less memory
+	withoutSummaries bool            // whether an attempt with summaries did not fit into memory
+	selected         atomic.Int64    // number of series that the selectors have matched so far
+	votes            dedup.Votes
+	bucket           bucketReads
+	summaries        summaryWork
 
 	pieceLength *pieceLength
 	// stamped has the periods whose stamps the query fetches. Every read asks all members of these periods.
@@ -157,10 +159,12 @@ func (q *query) startRead(t *clusterpb.Tenant, mint, maxt int64) (*tenantRead, [
 // have exceeded. No read may be running during either call.
 func (q *query) savepoint() (rollBack func()) {
 	reads := len(q.reads)
+	updates := len(q.summaries.updates)
 	charged := q.account.Charged()
 	warned, informed := maps.Clone(q.bucket.warned), maps.Clone(q.bucket.informed)
 	return func() {
 		q.reads = slices.Delete(q.reads, reads, len(q.reads))
+		q.summaries.updates = slices.Delete(q.summaries.updates, updates, len(q.summaries.updates))
 		q.err = nil
 		q.bucket.warned, q.bucket.informed = warned, informed
 		clear(q.bucket.written) // a lookup may have ended early

@@ -72,9 +72,9 @@ func (e *evaluation) respondToRange(ctx context.Context, start, end time.Time, s
 	return e.respond(ctx, prepareRange(ctx, start, end, step))
 }
 
-// rangeWork describes how a range query was answered.
+// rangeWork describes how a query was answered.
 type rangeWork struct {
-	cachedSteps int
+	cachedSteps int // for an instant query, the cached segments
 	pieces      int // 0 if the query fitted into memory
 }
 
@@ -123,8 +123,11 @@ func (e *rangeEvaluation) respond(ctx context.Context, header http.Header) (*res
 	out := e.newResponse(matrix, e.annotations, nil)
 	out.release = e.release
 	out.work = e.work
-	if cached != nil {
-		out.checked = func(v completeness) { e.store(cached, matrix, v) }
+	out.checked = func(v completeness) {
+		e.storeSummaries(v)
+		if cached != nil {
+			e.store(cached, matrix, v)
+		}
 	}
 	return out, nil
 }
@@ -199,7 +202,7 @@ func (e *rangeEvaluation) evaluateSteps(ctx context.Context, steps pieces.Steps)
 }
 
 func (e *rangeEvaluation) evaluatePiece(ctx context.Context, piece pieces.Steps) error {
-	kept := e.account.Charged()
+	kept := e.account.Charged() - e.summaries.bytes()
 	reads := len(e.reads)
 	first, last := piece.Start, piece.End()
 	if pieces.HasSeams(e.expr, piece) {
@@ -243,7 +246,7 @@ func (e *rangeEvaluation) evaluatePiece(ctx context.Context, piece pieces.Steps)
 		e.work.pieces++
 		e.account.Hold() // a query that has to wait for memory starts again
 	}
-	e.account.Rewind(kept)
+	e.account.Rewind(kept + e.summaries.bytes())
 	return nil
 }
 

@@ -26,7 +26,9 @@ type execution struct {
 	stepMatters bool
 	// reduce is query.reduce for the next attempt, and canReduce is query.canReduce of the last failed attempt.
 	reduce, canReduce bool
-	pieceLength       pieceLength
+	// withoutSummaries is query.withoutSummaries for the next attempt, and usedSummaries describes the last failed attempt.
+	withoutSummaries, usedSummaries bool
+	pieceLength                     pieceLength
 }
 
 // Range of the backoff before a query asks a member again that had no memory for it.
@@ -93,6 +95,9 @@ func (x *execution) runWithMemory(ctx context.Context, mode dedup.VoteMode) (*re
 		switch {
 		case exceedsMemory(err) && x.canReduce:
 			x.reduce = true
+			account = memory.OpenQuery(x.scope.tenant)
+		case exceedsMemory(err) && x.usedSummaries:
+			x.withoutSummaries = true
 			account = memory.OpenQuery(x.scope.tenant)
 		case x.pieceLength.halve(err): // the wait for memory has shown that the piece cannot fit
 			account = memory.OpenQuery(x.scope.tenant)
@@ -162,6 +167,7 @@ func (x *execution) runOnce(ctx context.Context, account *budget.Account, mode d
 	q := a.newQuery(x.scope, account)
 	q.votes.Mode = mode
 	q.reduce = x.reduce
+	q.withoutSummaries = x.withoutSummaries
 	q.pieceLength = &x.pieceLength
 	x.listed.setAccount(account)
 	out, err := e.handler(a, ctx, q, x.request)
@@ -169,6 +175,7 @@ func (x *execution) runOnce(ctx context.Context, account *budget.Account, mode d
 	if err != nil {
 		x.stepMatters = q.stepBytes > account.Charged()/4
 		x.canReduce = q.canReduce
+		x.usedSummaries = q.summaries.used
 		cancel()
 		if read != nil {
 			<-read

@@ -17,8 +17,9 @@ type stampReads struct {
 	silent int // number of members that sent no stamps
 }
 
-// fetchStamps returns the stamps of the members and of the bucket's blocks that a select would read.
-func (q *query) fetchStamps(ctx context.Context, t *clusterpb.Tenant, mint, maxt int64) []tsdb.Stamp {
+// fetchStamps returns the stamps of the members and of the bucket's blocks that a select would read, and the record
+// of the requests.
+func (q *query) fetchStamps(ctx context.Context, t *clusterpb.Tenant, mint, maxt int64) ([]tsdb.Stamp, *tenantRead) {
 	req := &peerpb.StampsRequest{
 		Tenant: t.GetId(), Incarnation: t.GetIncarnation(), MinTime: mint, MaxTime: maxt, DeletionsRevision: t.GetDeletions().GetRevision(),
 	}
@@ -39,12 +40,12 @@ func (q *query) fetchStamps(ctx context.Context, t *clusterpb.Tenant, mint, maxt
 		add(s.Stamps())
 		tracked.bucket = newBucketRead(s.Plan, nil)
 	}
-	return slices.Concat(lists...)
+	return slices.Concat(lists...), tracked
 }
 
-// matchesStamps reports whether all reads so far have used the members and the blocks that the stamps describe. No
+// matchesStamps reports whether the selects have used the members and the blocks that the stamps describe. No
 // read may be running.
-func (q *query) matchesStamps(c stampReads) bool {
+func (q *query) matchesStamps(c stampReads, selects []*tenantRead) bool {
 	// Reads skip a member after its first failure, unless it is this node.
 	if len(q.failedMembers) != c.silent || q.failedMembers[q.api.cfg.Self] != nil {
 		return false
@@ -52,7 +53,7 @@ func (q *query) matchesStamps(c stampReads) bool {
 	if q.bucket.written != nil { // label names were inferred from samples of other times
 		return false
 	}
-	return !slices.ContainsFunc(slices.Concat(c.reads, q.reads), func(read *tenantRead) bool {
+	return !slices.ContainsFunc(slices.Concat(c.reads, selects), func(read *tenantRead) bool {
 		b := read.bucket
 		stamped := slices.ContainsFunc(c.reads, func(r *tenantRead) bool { return r.tenant == read.tenant })
 		return !stamped || !read.used || (b != nil && (b.err != nil || !b.exact || b.catalogue != c.reads[0].bucket.catalogue))

@@ -23,11 +23,12 @@ type tenantRead struct {
 	// deletions is the revision of the tenant's deletions when the read started.
 	deletions uint64
 
-	mu       sync.Mutex
-	used     bool // whether the read contributed to the query result
-	noBlocks bool // whether the result cannot come from blocks, as for exemplars
-	answers  map[ring.Store][]storeAnswer
-	bucket   *bucketRead // nil if the query does not read the bucket
+	mu        sync.Mutex
+	used      bool // whether the read contributed to the query result
+	noBlocks  bool // whether the result cannot come from blocks, as for exemplars
+	responses int  // number of members that have responded
+	answers   map[ring.Store][]storeAnswer
+	bucket    *bucketRead // nil if the query does not read the bucket
 }
 
 // storeAnswer is the status that a node reported for one store, either its own or a departed
@@ -43,6 +44,7 @@ func (i *tenantRead) addResponse(st *state.State, node string, p *peerpb.Provena
 	by := ring.Store(st.Member(node).GetStore())
 	i.mu.Lock()
 	defer i.mu.Unlock()
+	i.responses++
 	for _, a := range p.GetStores() {
 		if s := st.StoreByID(a.GetStore()); s != nil {
 			n := ring.Store(s.GetNumber())

@@ -44,7 +44,9 @@ func (q unwrittenQuerier) Select(ctx context.Context, sorted bool, hints *storag
 	case q.reduces:
 		return storage.ErrSeriesSet(errReduced)
 	}
-	sets := []storage.SeriesSet{q.Querier.Select(ctx, true, hints, ms...), &seriesList{left: series}}
+	raw := *hints
+	raw.Func = "" // the storage must not evaluate the function without the unwritten samples
+	sets := []storage.SeriesSet{q.Querier.Select(ctx, true, &raw, ms...), &seriesList{left: series}}
 	return storage.NewMergeSeriesSet(sets, 0, storage.ChainedSeriesMerge)
 }
 

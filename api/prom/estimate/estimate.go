@@ -36,6 +36,7 @@ type estimate func() shape
 type window struct {
 	steps float64
 	step  float64 // interval between steps, in milliseconds
+	inner bool    // whether the expression is in a subquery
 	fixed bool    // whether an @ modifier is used, which gives every series a point at every step
 }
 
@@ -103,7 +104,7 @@ func (m *Meter) compile(expr parser.Expr, w window) estimate {
 		if e.Type() == parser.ValueTypeMatrix {
 			return m.compile(e.Expr, w)
 		}
-		in := m.compile(e.Expr, window{steps: 1, step: w.step})
+		in := m.compile(e.Expr, window{steps: 1, step: w.step, inner: w.inner})
 		return func() shape {
 			s := in()
 			s.points = s.series * w.steps
@@ -164,6 +165,7 @@ func (m *Meter) subquery(e *parser.SubqueryExpr, outer window) estimate {
 		span += (outer.steps - 1) * outer.step
 	}
 	w := m.newWindow(span, cmp.Or(e.Step, DefaultSubqueryStep))
+	w.inner = true
 	if w.steps > float64(m.maxSteps) {
 		m.err = fmt.Errorf("%w: a subquery has %.0f steps, but the setting query_samples allows %d: ask for a shorter range or a larger step", budget.ErrMemory, w.steps, m.maxSteps)
 	}
@@ -215,7 +217,7 @@ func (m *Meter) call(e *parser.Call, w window) estimate {
 			continue
 		case parser.ValueTypeMatrix:
 			main, ranged, args = len(args), true, append(args, m.rangeInput(arg, w))
-			attach(e, &hook{meter: m})
+			attach(e, &hook{meter: m, results: m.newResults(arg, w)})
 			continue
 		case parser.ValueTypeVector:
 			if main < 0 {

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/annotations"
 
+	"github.com/muster-metrics/muster/api/prom/pieces"
 	"github.com/muster-metrics/muster/tsdb/budget"
 	"github.com/muster-metrics/muster/tsdb/dedup"
 )
@@ -48,6 +49,7 @@ type Meter struct {
 
 	hasReductions bool // whether a selector has a Reduction
 	callsInfo     bool // whether the expression calls info(), whose second argument the engine never reads
+	hasExactTimes bool // whether the engine computes the statement's times without overflow and rounds them down
 	forecasting   bool // whether the running estimate uses the selectors' forecasts
 }
 
@@ -80,6 +82,7 @@ func (m *Meter) Start(stmt *parser.EvalStmt) error {
 	}
 	m.lookback, m.selectors = float64(stmt.LookbackDelta.Milliseconds()), map[*parser.VectorSelector]*selection{}
 	m.keepsSeries = m.keepsSeries || m.Reduce
+	m.hasExactTimes = stmt.Start.Unix() >= 0 && pieces.IsOrdinaryTime(stmt.End)
 	m.estimate = m.compile(stmt.Expr, w)
 	parser.Inspect(stmt.Expr, func(node parser.Node, _ []parser.Node) error {
 		if s, ok := node.(*parser.VectorSelector); ok {
@@ -182,6 +185,7 @@ func (s meteredSet) Next() bool {
 type hook struct {
 	parser.Expr
 	meter   *Meter
+	results *results                             // of a range function; may be nil
 	observe func(promql.Sample) (weight float64) // callback for each sample; set only by meter.probe
 	charged float64                              // weight that the observe callback had returned when the memory estimate was last updated
 }
@@ -213,15 +217,20 @@ func (m *Meter) probe(expr *parser.Expr, observe func(promql.Sample) (weight flo
 }
 
 // The engine evaluates a range function for all windows of one series without checking its context,
-// which can take hours. So init wraps these functions with a context check, and also registers the
-// probe function. A function aborts the evaluation by panicking with an error, which the engine
+// which can take hours. So init wraps these functions with a context check, which also passes results
+// through (results.go), and registers the probe function.
+// A function aborts the evaluation by panicking with an error, which the engine
 // returns.
 func init() {
 	for name, f := range parser.Functions {
 		if call := promql.FunctionCalls[name]; call != nil && slices.Contains(f.ArgTypes, parser.ValueTypeMatrix) {
 			promql.FunctionCalls[name] = func(v []promql.Vector, m promql.Matrix, args parser.Expressions, h *promql.EvalNodeHelper) (promql.Vector, annotations.Annotations) {
-				if hook := hookOf(args); hook != nil && hook.meter.ctx.Err() != nil {
+				hook := hookOf(args)
+				if hook != nil && hook.meter.ctx.Err() != nil {
 					panic(hook.meter.ctx.Err())
+				}
+				if hook != nil && hook.results.has(m) {
+					return hook.results.pass(m[0], h), nil
 				}
 				return call(v, m, args, h)
 			}

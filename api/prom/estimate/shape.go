@@ -189,6 +189,7 @@ type selection struct {
 	series     []*dedup.Series // the selected series; nil unless meter.keepsSeries is set
 	reduction  *Reduction      // nil if the query may need all labels
 	forecast   Forecast
+	results    *results // nil if the engine must get the samples
 
 	shape       shape
 	chunks      float64 // number of chunks in all series

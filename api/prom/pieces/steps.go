@@ -22,13 +22,17 @@ type Steps struct {
 // StepsOf returns the steps of a range query, truncated to milliseconds as in the engine. It returns false if there are
 // fewer than MinSteps, or if the engine would overflow.
 func StepsOf(start, end time.Time, interval time.Duration) (Steps, bool) {
-	if interval < time.Millisecond || start.Year() < 1900 || end.Year() > 2150 {
+	if interval < time.Millisecond || !IsOrdinaryTime(start) || !IsOrdinaryTime(end) {
 		return Steps{}, false
 	}
 	s := Steps{Start: start.UnixMilli(), Interval: interval.Milliseconds()}
 	s.Count = int((end.UnixMilli()-s.Start)/s.Interval) + 1
 	return s, s.Count >= MinSteps
 }
+
+// IsOrdinaryTime reports whether the engine can represent a time, and its distance from other such times, in
+// nanoseconds.
+func IsOrdinaryTime(t time.Time) bool { return t.Year() >= 1900 && t.Year() <= 2150 }
 
 // At returns the time of step i.
 func (s Steps) At(i int) int64 { return s.Start + int64(i)*s.Interval }

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-metrics/muster/api/prom/summary"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -24,30 +25,43 @@ type Key struct {
 	Lookback   time.Duration
 	// Interval is the time between steps, and Phase is the start modulo the interval, in milliseconds.
 	Interval, Phase int64
+	// Summaries is 0 for a graph. Otherwise Expression has the matchers of a selector.
+	Summaries summary.Kind
 }
+
+// owner identifies the entries that are evicted in the order of their age. A tenant's summaries and graphs have
+// different owners, so that neither can displace all of the others.
+type owner struct {
+	tenant      tsdb.Key
+	isSummaries bool
+}
+
+func (k Key) owner() owner { return owner{k.Tenant, k.Summaries != 0} }
 
 const (
 	// itemBytes is the memory of an entry without its expression, stamps, result and notes.
 	itemBytes = 768
 	// maxRanges limits the entries of a key. Dashboards that compare days send one expression for several ranges.
 	maxRanges = 16
+	// spareShare is the part of its size by which a new entry may exceed its placeholder's estimate.
+	spareShare = 8
 )
 
-// Cache holds entries within a memory limit. It evicts the oldest entry of the tenant that has the most bytes. Each
+// Cache holds entries within a memory limit. It evicts the oldest entry of the owner that has the most bytes. Each
 // query stores a new entry, so that is the least recently used one. It is safe for concurrent use.
 type Cache struct {
 	limit int64
 
-	mu      sync.Mutex
-	items   map[Key][]*list.Element // the newest is first
-	tenants map[tsdb.Key]*tenantItems
-	stats   Stats
+	mu     sync.Mutex
+	items  map[Key][]*list.Element // the newest is first
+	owners map[owner]*ownedItems
+	stats  Stats
 }
 
 // Stats are the size of a cache, and the number of entries that it has evicted for space.
 type Stats struct{ Bytes, Evictions int64 }
 
-type tenantItems struct {
+type ownedItems struct {
 	byAge list.List // of item; the newest is first
 	bytes int64
 }
@@ -60,7 +74,7 @@ type item struct {
 
 // New returns an empty cache of at most the given number of bytes.
 func New(limit int64) *Cache {
-	return &Cache{limit: limit, items: map[Key][]*list.Element{}, tenants: map[tsdb.Key]*tenantItems{}}
+	return &Cache{limit: limit, items: map[Key][]*list.Element{}, owners: map[owner]*ownedItems{}}
 }
 
 // MaxEntryBytes returns the size of the largest entry, which keeps one query from displacing a whole dashboard.
@@ -76,6 +90,31 @@ func (c *Cache) Get(key Key) (entries []*Entry) {
 	return entries
 }
 
+// HasSpaceFor reports whether the summaries that a placeholder stands for should be stored. They may displace the
+// entries of larger owners, and the entries of their own owner that no query has used since the placeholder's query.
+// Otherwise rules that need more than the whole cache would evict each other's entries before any is used.
+func (c *Cache) HasSpaceFor(key Key, placeholder *Entry) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	i := slices.IndexFunc(c.items[key], func(e *list.Element) bool { return e.Value.(item).entry == placeholder })
+	if i < 0 || placeholder.Wanted > c.MaxEntryBytes() {
+		return false
+	}
+	wanted := placeholder.Wanted
+	var unused int64
+	for older := c.items[key][i].Next(); older != nil && unused < 2*wanted; older = older.Next() {
+		unused += older.Value.(item).bytes
+	}
+	space := c.limit - c.stats.Bytes + unused
+	own := c.owners[key.owner()]
+	for _, other := range c.owners {
+		if other != own {
+			space += max(other.bytes-(own.bytes-unused+wanted), 0)
+		}
+	}
+	return space >= wanted+wanted/spareShare
+}
+
 // Put adds an entry, unless it is too large, and removes the entries that it replaces.
 func (c *Cache) Put(key Key, e *Entry) {
 	bytes := itemBytes + int64(len(key.Expression)+len(key.Sources)) + e.ResultBytes + e.Notes.Bytes()
@@ -83,6 +122,9 @@ func (c *Cache) Put(key Key, e *Entry) {
 		bytes += StampBytes * int64(cap(input.stamps))
 	}
 	if bytes > c.MaxEntryBytes() {
+		if e.Summaries != nil { // the placeholder keeps later queries from fetching stamps in vain
+			c.Put(key, &Entry{Steps: e.Steps, Lag: e.Lag, Wanted: bytes})
+		}
 		return
 	}
 	key.Expression = strings.Clone(key.Expression) // it may be a substring of a large request
@@ -92,16 +134,16 @@ func (c *Cache) Put(key Key, e *Entry) {
 	if ranges := c.items[key]; len(ranges) == maxRanges {
 		c.remove(mostCovered(ranges, e))
 	}
-	if c.tenants[key.Tenant] == nil {
-		c.tenants[key.Tenant] = &tenantItems{}
+	if c.owners[key.owner()] == nil {
+		c.owners[key.owner()] = &ownedItems{}
 	}
-	own := c.tenants[key.Tenant]
+	own := c.owners[key.owner()]
 	c.items[key] = slices.Insert(c.items[key], 0, own.byAge.PushFront(item{key, e, bytes}))
 	own.bytes += bytes
 	c.stats.Bytes += bytes
 	for c.stats.Bytes > c.limit {
 		largest := own
-		for _, t := range c.tenants {
+		for _, t := range c.owners {
 			if t.bytes > largest.bytes {
 				largest = t
 			}
@@ -130,6 +172,13 @@ func (c *Cache) Delete(key Key, e *Entry) {
 	c.removeFunc(key, func(old *Entry) bool { return old == e })
 }
 
+// DeleteReplaced removes the entries that Put would replace with e.
+func (c *Cache) DeleteReplaced(key Key, e *Entry) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.removeFunc(key, e.replaces)
+}
+
 // removeFunc requires c.mu to be held.
 func (c *Cache) removeFunc(key Key, matches func(*Entry) bool) {
 	for _, found := range slices.Clone(c.items[key]) {
@@ -142,12 +191,12 @@ func (c *Cache) removeFunc(key Key, matches func(*Entry) bool) {
 // remove requires c.mu to be held.
 func (c *Cache) remove(found *list.Element) {
 	old := found.Value.(item)
-	own := c.tenants[old.key.Tenant]
+	own := c.owners[old.key.owner()]
 	own.byAge.Remove(found)
 	own.bytes -= old.bytes
 	c.stats.Bytes -= old.bytes
 	if own.bytes == 0 {
-		delete(c.tenants, old.key.Tenant)
+		delete(c.owners, old.key.owner())
 	}
 	c.items[old.key] = slices.DeleteFunc(c.items[old.key], func(e *list.Element) bool { return e == found })
 	if len(c.items[old.key]) == 0 {
@@ -160,7 +209,7 @@ func (c *Cache) Clear() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	clear(c.items)
-	clear(c.tenants)
+	clear(c.owners)
 	c.stats.Bytes = 0
 }
 

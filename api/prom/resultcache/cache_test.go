@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/api/prom/pieces"
+	"github.com/muster-metrics/muster/api/prom/summary"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -79,7 +80,7 @@ func TestAKeyKeepsOneEntryForEachRange(t *testing.T) {
 				steps := pieces.Steps{Start: int64(r[0]+refresh) * minute, Interval: minute, Count: r[1]}
 				_, valid := Best(c.Get(Key{}), steps, nil)
 				if refresh > 0 {
-					require.GreaterOrEqual(t, countTrue(valid), steps.Count-pieces.MinSteps, name)
+					require.GreaterOrEqual(t, CountTrue(valid), steps.Count-pieces.MinSteps, name)
 				}
 				c.Put(Key{}, &Entry{Steps: steps, Lag: int64(refresh)*minute - steps.End()})
 			}
@@ -109,4 +110,73 @@ func TestTheRangesOfAKeyAreLimited(t *testing.T) {
 	}
 	require.Zero(t, c.Stats().Bytes)
 	require.Empty(t, c.items)
+}
+
+// querySummaries does what a query with summaries of the given size does, and reports whether it found them.
+func querySummaries(c *Cache, tenant string, selector int, bytes int64) (isHit bool) {
+	key := Key{Tenant: tsdb.Key{Tenant: tenant}, Phase: int64(selector), Summaries: summary.KindOf("rate")}
+	steps := pieces.Steps{Interval: 1, Count: 50}
+	known := c.Get(key)
+	if len(known) == 0 || (known[0].IsPlaceholder() && !c.HasSpaceFor(key, known[0])) {
+		c.Put(key, &Entry{Steps: steps, Wanted: bytes})
+		return false
+	}
+	c.Put(key, &Entry{Steps: steps, Summaries: &summary.Table{}, ResultBytes: bytes})
+	return !known[0].IsPlaceholder()
+}
+
+// evaluateRules queries 100 selectors, each with a fortieth of the cache, and returns the number of hits.
+func evaluateRules(c *Cache, tenant string, first int) (hits int) {
+	for i := range 100 {
+		if querySummaries(c, tenant, first+i, c.limit/40) {
+			hits++
+		}
+	}
+	return hits
+}
+
+func TestSummariesThatDoNotFitLeaveTheOthersCached(t *testing.T) {
+	c := New(32 << 20)
+	evaluateRules(c, "a", 0)
+	evaluateRules(c, "a", 0)
+	for range 10 {
+		require.GreaterOrEqual(t, evaluateRules(c, "a", 0), 38)
+	}
+	require.Zero(t, c.Stats().Evictions)
+
+	evaluateRules(c, "a", 100)
+	evaluateRules(c, "a", 100)
+	require.GreaterOrEqual(t, evaluateRules(c, "a", 100), 38, "new rules replace the deleted rules")
+
+	var a, b int
+	for range 4 {
+		a, b = evaluateRules(c, "a", 100), evaluateRules(c, "b", 0)
+	}
+	require.GreaterOrEqual(t, min(a, b), 18, "another tenant gets its half")
+}
+
+func TestSummariesDoNotKeepGraphsOutOfTheCache(t *testing.T) {
+	c := New(32 << 20)
+	graph := func(i int) Key { return Key{Tenant: tsdb.Key{Tenant: "a"}, Phase: int64(i)} }
+	for round := range 10 {
+		hits := evaluateRules(c, "a", 0)
+		if round < 3 {
+			continue
+		}
+		require.GreaterOrEqual(t, hits, 20)
+		for i := range 15 {
+			require.Equal(t, round > 3, len(c.Get(graph(i))) == 1)
+			c.Put(graph(i), &Entry{Steps: pieces.Steps{Interval: 1, Count: 2}, ResultBytes: c.limit / 40})
+		}
+	}
+}
+
+func TestSummariesThatAreTooLargeStayAPlaceholder(t *testing.T) {
+	for _, excess := range []int64{0, 1 << 20} { // 0 is too large only with the entry's overhead
+		c := New(32 << 20)
+		for range 5 {
+			require.False(t, querySummaries(c, "a", 0, c.MaxEntryBytes()+excess))
+			require.EqualValues(t, itemBytes, c.Stats().Bytes)
+		}
+	}
 }

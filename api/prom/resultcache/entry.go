@@ -1,4 +1,5 @@
-// Package resultcache keeps the results of range queries, together with the stamps of the samples that they read.
+// Package resultcache keeps the results of range queries and the summaries of long ranges, together with the stamps of
+// the samples that they read.
 //
 // Nothing invalidates an entry. Instead, every query fetches the current stamps before it reads samples, and reuses
 // only the steps for whose reach they are unchanged; see docs/decisions/result-cache.md.
@@ -24,6 +25,7 @@ import (
 	"github.com/prometheus/prometheus/promql"
 
 	"github.com/muster-metrics/muster/api/prom/pieces"
+	"github.com/muster-metrics/muster/api/prom/summary"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -50,7 +52,14 @@ type Entry struct {
 	Result      promql.Matrix
 	ResultBytes int64
 	Notes       pieces.Notes
+	// Summaries replaces Result if the key has a kind of summaries. The steps are then the table's segments.
+	Summaries *summary.Table
+	// Wanted is set in a placeholder, which has neither stamps nor a result. It is the size of the omitted summaries.
+	Wanted int64
 }
+
+// IsPlaceholder reports whether the entry only records that a query could have stored summaries.
+func (e *Entry) IsPlaceholder() bool { return e.Wanted > 0 }
 
 // replaces reports whether an older entry of the same key is no longer needed, because e has almost all its steps, or
 // has the same range relative to the present.
@@ -67,7 +76,7 @@ func (e *Entry) replaces(old *Entry) bool {
 }
 
 // Reusable reports for each step of a query with the same key whether the entry has its current value. The other steps
-// come in runs of at least pieces.MinSteps.
+// of a graph come in runs of at least pieces.MinSteps.
 func (e *Entry) Reusable(steps pieces.Steps, inputs []Input) []bool {
 	valid := make([]bool, steps.Count)
 	for i := range valid {
@@ -94,7 +103,9 @@ func (e *Entry) Reusable(steps pieces.Steps, inputs []Input) []bool {
 			}
 		})
 	}
-	widenSingleSteps(valid)
+	if e.Summaries == nil {
+		widenSingleSteps(valid)
+	}
 	return valid
 }
 
@@ -116,14 +127,15 @@ func Best(entries []*Entry, steps pieces.Steps, inputs []Input) (best *Entry, va
 			continue
 		}
 		reusable := e.Reusable(steps, inputs)
-		if n := countTrue(reusable); n > most {
+		if n := CountTrue(reusable); n > most {
 			best, valid, most = e, reusable, n
 		}
 	}
 	return best, valid
 }
 
-func countTrue(all []bool) (n int) {
+// CountTrue returns the number of reusable steps.
+func CountTrue(all []bool) (n int) {
 	for _, v := range all {
 		if v {
 			n++

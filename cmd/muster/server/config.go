@@ -9,6 +9,7 @@ import (
 	"github.com/thanos-io/objstore"
 
 	"github.com/muster-metrics/muster/api/history"
+	"github.com/muster-metrics/muster/api/prom"
 	"github.com/muster-metrics/muster/api/tenancy"
 	"github.com/muster-metrics/muster/api/tlsconfig"
 	"github.com/muster-metrics/muster/cluster/ruler/notify"
@@ -91,6 +92,7 @@ type Config struct {
 	PreviousViewWait time.Duration // how long writes may keep using the previous assignment of slots to stores after it changes
 	RepairSettle     time.Duration // how long repair waits after the last missed sample before fetching; see repair.Config
 	EvictMoved       EvictMovedConfig
+	Summaries        prom.SummaryLimits
 	Purge            PurgeConfig
 	Merges           tsdb.MergeSchedule
 	ChunkFileBytes   int64           // size of the chunk files of a block; see tsdb.Config

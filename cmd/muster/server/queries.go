@@ -52,6 +52,7 @@ func (n *Node) newQueries() {
 		Reg:           n.Reg,
 		LogSlowerThan: n.cfg.SlowQuery,
 		Awaited:       n.Cluster.Awaited,
+		Summaries:     n.cfg.Summaries,
 		MetricUses:    n.metricUses,
 
 		ClusterHasBucket: n.clusterHasBucket,

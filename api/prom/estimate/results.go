@@ -1,0 +1,59 @@
+package estimate
+
+import (
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/promql/parser"
+)
+
+// results lists the series of a range selector for which the storage has evaluated the surrounding function. Such a
+// series has the function's value at the end of each window, or no sample at that time.
+type results struct {
+	selector *parser.VectorSelector
+	series   map[labels.Labels]bool
+}
+
+// newResults returns nil unless the compiled argument of a function is a range selector whose select hints describe
+// its windows exactly.
+func (m *Meter) newResults(arg parser.Expr, w window) *results {
+	matrix, ok := arg.(*parser.MatrixSelector)
+	if !ok || w.inner || !m.hasExactTimes {
+		return nil
+	}
+	selector := matrix.VectorSelector.(*parser.VectorSelector)
+	isRounded := matrix.Range%time.Millisecond != 0 || selector.OriginalOffset%time.Millisecond != 0
+	if isRounded || selector.Anchored || selector.Smoothed {
+		return nil
+	}
+	r := &results{selector: selector}
+	m.selectors[selector].results = r
+	return r
+}
+
+// AcceptsResults reports whether the storage may evaluate the range function around the selector.
+func (s Selector) AcceptsResults() bool { return s.meter != nil && s.selection.results != nil }
+
+// MarkResults tells the range function around the selector that the samples of a series are its results.
+func (s Selector) MarkResults(ls labels.Labels) {
+	r := s.selection.results
+	if r.series == nil {
+		r.series = map[labels.Labels]bool{}
+	}
+	r.series[ls] = true
+}
+
+// has reports whether the argument of a range function holds results. It returns false for a nil list.
+func (r *results) has(m promql.Matrix) bool {
+	return r != nil && len(r.series) > 0 && r.series[m[0].Metric]
+}
+
+// pass returns the result for the window that the engine evaluates.
+func (r *results) pass(window promql.Series, h *promql.EvalNodeHelper) promql.Vector {
+	last := window.Floats[len(window.Floats)-1]
+	if last.T != h.Ts-r.selector.Offset.Milliseconds() {
+		return h.Out
+	}
+	return append(h.Out, promql.Sample{F: last.F})
+}
