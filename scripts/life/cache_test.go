@@ -19,9 +19,12 @@ const (
 	graphQuery = `sort(m{id="0"} or count_over_time(m[30m]))`
 	graphStep  = 30 * time.Minute
 	graphRange = 30 * time.Hour
+
+	// totalsQuery is computed from summaries. Its longer range reaches the bucket and the expired samples.
+	totalsQuery = `count_over_time(m{id!="0"}[3d]) or label_replace(increase(m{id!="0"}[12h]), "of", "increase", "", "")`
 )
 
-// graph is the part of a response to graphQuery that the result cache must not change. It is empty after a failure.
+// graph is the part of a response that the result cache must not change. It is empty after a failure.
 type graph struct {
 	data, warnings string
 	complete       bool
@@ -54,13 +57,38 @@ func (t *tenant) refreshGraph(n *node) {
 
 func (t *tenant) askGraph(n *node, end time.Time, cacheControl string) graph {
 	form := url.Values{"query": {graphQuery}, "start": {fmt.Sprint(end.Add(-graphRange).Unix())}, "end": {fmt.Sprint(end.Unix())}, "step": {fmt.Sprint(graphStep.Seconds())}}
+	return t.askCached(n, "query_range", form, cacheControl)
+}
+
+// refreshTotals fails the test if a node's summaries change the response to an instant query. With the parameter stats,
+// the engine reads all samples.
+func (t *tenant) refreshTotals(n *node) {
+	at := fmt.Sprint(time.Now().Unix())
+	var previous [2]graph
+	for range 3 { // as in refreshGraph
+		cached := t.askCached(n, "query", url.Values{"query": {totalsQuery}, "time": {at}}, "")
+		plain := t.askCached(n, "query", url.Values{"query": {totalsQuery}, "time": {at}, "stats": {"true"}}, "")
+		if plain == (graph{}) || cached == plain {
+			return
+		}
+		if previous == [2]graph{cached, plain} {
+			t.cluster.fail("a result from the summaries of %s differs from the engine's result for %s:\n%+v\n%+v", n, t.name, cached, plain)
+		}
+		previous = [2]graph{cached, plain}
+	}
+}
+
+func (t *tenant) askCached(n *node, route string, form url.Values, cacheControl string) graph {
 	header := map[string]string{"THANOS-TENANT": t.name, "Cache-Control": cacheControl}
-	a, err := fleet.Ask(context.Background(), t.cluster.Client, http.MethodGet, "http://"+n.cfg.Write+"/api/v1/query_range?"+form.Encode(), header, nil)
-	var answer struct{ Data, Warnings json.RawMessage }
+	a, err := fleet.Ask(context.Background(), t.cluster.Client, http.MethodGet, "http://"+n.cfg.Write+"/api/v1/"+route+"?"+form.Encode(), header, nil)
+	var answer struct {
+		Data     struct{ Result json.RawMessage }
+		Warnings json.RawMessage
+	}
 	if err != nil || a.Status != http.StatusOK || json.Unmarshal(a.Body, &answer) != nil {
 		return graph{}
 	}
-	return graph{string(answer.Data), string(answer.Warnings), a.Header.Get("Muster-Complete") == "true"}
+	return graph{string(answer.Data.Result), string(answer.Warnings), a.Header.Get("Muster-Complete") == "true"}
 }
 
 // checkGraph returns an error if a complete graph counts fewer samples than were acknowledged, or more than were sent.
@@ -68,12 +96,12 @@ func (t *tenant) checkGraph(g graph, want expectation) error {
 	if !g.complete {
 		return nil
 	}
-	var data struct{ Result []matrixSeries }
-	if err := json.Unmarshal([]byte(g.data), &data); err != nil {
+	var result []matrixSeries
+	if err := json.Unmarshal([]byte(g.data), &result); err != nil {
 		return err
 	}
 	least, most := t.countPerStep(want)
-	for _, s := range data.Result {
+	for _, s := range result {
 		id, _ := strconv.Atoi(s.Metric.ID)
 		for _, v := range s.Values {
 			p := point{id, int64(v[0].number) * 1000}

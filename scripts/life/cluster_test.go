@@ -20,6 +20,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/api/prom"
 	"github.com/muster-metrics/muster/cluster/ruler/notify"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/timing"
@@ -190,6 +191,7 @@ func (c *cluster) newNode() *node {
 		Write: host + ":19291", HTTP: host + ":10902", GRPC: host + ":10901", Peer: host + ":19391",
 		BlockDuration: blockDuration, QuorumTimeout: 5 * time.Second, MaxRequestBytes: 32 << 20, MaxDecodedBytes: 128 << 20,
 		TenantHeader: "THANOS-TENANT", StoreTLS: server.StoreTLS{Mode: "off"}, Version: "life", Timing: c.timing,
+		Summaries:      prom.SummaryLimits{MinSegment: 15 * time.Minute}, // caches the summaries of even a few samples
 		ChunkFileBytes: 128 << 10, ProcessLimits: c.limits,
 		Bucket: bucketIn(c.bucket()), WrapBucket: c.wrapBucket,
 	}}

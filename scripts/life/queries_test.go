@@ -53,7 +53,9 @@ func (c *cluster) queryContinuously(random *rand.Rand) (stop func() queryCounts)
 			if tenants[random.IntN(len(tenants))].read(up[random.IntN(len(up))], span) == nil {
 				counts.checked++
 			}
-			tenants[graphs.IntN(len(tenants))].refreshGraph(up[0]) // one node, so that its cache is warm
+			watched := tenants[graphs.IntN(len(tenants))]
+			watched.refreshGraph(up[0]) // one node, so that its cache is warm
+			watched.refreshTotals(up[0])
 			lookupEnd := time.Now().Add(-time.Duration(lookups.Int64N(int64(maxLateness))))
 			tenants[lookups.IntN(len(tenants))].checkLookups(up[lookups.IntN(len(up))], lookupEnd.Add(-maxLateness), lookupEnd)
 			up = slices.DeleteFunc(up, func(n *node) bool { return !c.readsBucket(n) })

@@ -63,8 +63,12 @@ func TestSabotageIsCaught(t *testing.T) {
 			strings.Repeat("tolerance,", 7) + "tolerance", "FAILED: requests fail although the status claimed a tolerance",
 		},
 		"the result cache skips the validation": {
-			"api/prom/resultcache/entry.go", "clear(valid[from:max(from, to)])", "_, _ = from, to",
+			"api/prom/resultcache/entry.go", "clear(valid[from:max(from, to)])", "if e.Summaries != nil { clear(valid[from:max(from, to)]) }",
 			"none", "FAILED: a cached graph from n. differs",
+		},
+		"summaries ignore a changed stamp": {
+			"api/prom/resultcache/entry.go", "if first <= maxt && mint <= last {", "if e.Summaries == nil && first <= maxt && mint <= last {",
+			"none", "FAILED: a result from the summaries of n. differs",
 		},
 		"the shortest keep applies instead of the first match": {
 			"cluster/state/seriesretention.go", "if earlier.GetKeepMs() <= entries[i].GetKeepMs() ||", "if true ||",
