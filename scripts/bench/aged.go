@@ -1,10 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -15,94 +17,129 @@ import (
 	"github.com/muster-metrics/muster/scripts/bench/aged"
 )
 
-// agedRun is one run of the benchmark that package aged describes.
+// agedRun measures the systems with one dataset of the benchmark that package aged describes.
 type agedRun struct {
 	options
-	parts      []string
-	cluster    *agedCluster
-	systems    []*server // in the order of the report's columns
-	sender     *aged.Sender
-	background []float64 // millicores of each system with the sender and without queries
-	report     aged.Report
+	parts     []string
+	dataset   aged.Dataset
+	nodes     int
+	flags     []string // of muster's servers
+	tolerance float64  // see aged.Compare
+
+	cluster         *agedCluster
+	baselineCluster *agedCluster // may be nil
+	prometheusPeer  *peer        // may be nil
+	systems         []*server    // in the order of the report's columns
+	alike           int          // number of leading systems that return the same results, and evaluate rules
+	stops           []func()
+	sender          *aged.Sender
+	background      []float64 // millicores of each system with the sender and without queries
+	report          aged.Report
 
 	compared, different int // responses
 }
 
-func agedParts() []string {
-	names := []string{"idle"}
-	for _, p := range aged.Parts() {
+func partNames(parts []aged.Part) (names []string) {
+	for _, p := range parts {
 		names = append(names, p.Name)
 	}
-	return append(names, "disk")
+	return names
 }
 
-func measureAged(ctx context.Context, o options) error {
-	r := agedRun{options: o, parts: agedParts()}
+func dashboardParts() []string {
+	return slices.Concat([]string{"idle"}, partNames(aged.Parts()), []string{"disk"})
+}
+
+func agedParts() []string {
+	return slices.Concat(dashboardParts(), []string{allSLOParts}, sloParts(), []string{sloMemoryPart})
+}
+
+func measureAged(ctx context.Context, o options) (err error) {
+	selected := agedParts()
 	if o.aged != "all" {
-		r.parts = strings.Split(o.aged, ",")
+		selected = strings.Split(o.aged, ",")
 	}
-	for _, name := range r.parts {
+	for _, name := range selected {
 		if !slices.Contains(agedParts(), name) {
 			return fmt.Errorf("--aged: unknown part %q: use all, or some of %s", name, strings.Join(agedParts(), ","))
 		}
 	}
-	err := r.runSystems(ctx)
-	if len(r.report.Systems) == 0 {
-		return err
+	if slices.Contains(selected, allSLOParts) {
+		selected = append(selected, sloParts()...)
 	}
-	if err == nil && slices.Contains(r.parts, "disk") {
-		var sizes []float64
-		if sizes, err = diskPerSample(ctx, o); err == nil {
-			r.report.AddFigure("disk per sample and replica, bytes", "%.2f", sizes)
+	o.data = cmp.Or(o.data, o.dir)
+	for _, group := range []struct {
+		parts   []string
+		measure func(*agedRun, context.Context) error
+	}{
+		{dashboardParts(), (*agedRun).measureDashboard},
+		{sloParts(), (*agedRun).measureSLOs},
+		{[]string{sloMemoryPart}, (*agedRun).measureManySLOs},
+	} {
+		r := agedRun{options: o, nodes: peerNodes}
+		r.parts = slices.DeleteFunc(group.parts, func(name string) bool { return !slices.Contains(selected, name) })
+		if len(r.parts) > 0 {
+			err = errors.Join(err, group.measure(&r, ctx), r.printReport())
 		}
-	}
-	fmt.Print("\nCPU time of all processes, less each system's background rate; medians; × is a multiple of Prometheus\n\n")
-	err = errors.Join(err, r.report.Print(os.Stdout))
-	if !r.report.HasPrometheus {
-		fmt.Println("\nnot run: the checks of responses and limits need Prometheus 3")
-		return err
-	}
-	fmt.Printf("\n%d responses compared with Prometheus', %d different\n", r.compared, r.different)
-	if r.different > 0 {
-		err = errors.Join(err, fmt.Errorf("%d responses differ from Prometheus'", r.different))
 	}
 	return err
 }
 
-// runSystems starts the systems, measures them, and stops them.
-func (r *agedRun) runSystems(ctx context.Context) (err error) {
-	d := aged.Quarter(time.Now())
-	if r.cluster, err = startAgedCluster(ctx, r.options, d, peerNodes); err != nil {
+func (r *agedRun) measureDashboard(ctx context.Context) error {
+	r.dataset = aged.Quarter(time.Now())
+	r.tolerance = aged.Rounding
+	r.baseline = ""
+	r.report.HasReference = r.prometheus != ""
+	err := r.runSystems(ctx, func(ctx context.Context) error { return r.measureQueries(ctx, aged.Parts()) })
+	if err != nil || !slices.Contains(r.parts, "disk") {
 		return err
 	}
-	defer r.cluster.Stop()
-	r.systems = []*server{musterOf(r.cluster.Fleet)}
-	if r.prometheus != "" {
-		var p peer
-		defer p.stop()
-		if err := p.startAgedPrometheus(ctx, r.options, d); err != nil {
-			return err
-		}
-		r.systems = append(r.systems, &p.server)
-		r.report.HasPrometheus = true
+	sizes, err := diskPerSample(ctx, r.options)
+	if err != nil {
+		return err
 	}
-	if r.victoriaMetrics != "" {
-		var p peer
-		defer p.stop()
-		if err := p.startAgedVictoriaMetrics(ctx, r.options, d); err != nil {
-			return err
+	r.report.AddFigure("disk per sample and replica, bytes", "%.2f", sizes)
+	return nil
+}
+
+// printReport returns an error for each missed limit, and for differing responses.
+func (r *agedRun) printReport() error {
+	if len(r.report.Systems) == 0 {
+		return nil
+	}
+	fmt.Print("\nCPU time of all processes, less each system's background rate; medians; × is a multiple of the second system\n\n")
+	err := r.report.Print(os.Stdout)
+	if !r.report.HasReference {
+		fmt.Println("\nnot run: the checks of CPU time, which need Prometheus 3 for the dashboard and a baseline for the SLOs")
+	}
+	fmt.Printf("\n%d responses compared with other systems', %d different\n", r.compared, r.different)
+	if r.different > 0 {
+		err = errors.Join(err, fmt.Errorf("%d responses differ from other systems'", r.different))
+	}
+	return err
+}
+
+// runSystems starts the systems, calls measure while the sender writes, and stops them.
+func (r *agedRun) runSystems(ctx context.Context, measure func(context.Context) error) error {
+	defer func() {
+		for _, stop := range r.stops {
+			stop()
 		}
-		r.systems = append(r.systems, &p.server)
+	}()
+	if err := r.startSystems(ctx); err != nil {
+		return err
 	}
 	for _, s := range r.systems {
 		r.report.Systems = append(r.report.Systems, s.name)
 	}
-	r.sender = d.NewSender(postTo(r.systems...))
+	r.sender = r.dataset.NewSender(postTo(r.systems...))
 	if err := r.sender.CatchUp(ctx); err != nil {
 		return err
 	}
-	fmt.Printf("aged: 90 days of blocks, and %v of samples from the sender\n", time.Since(time.UnixMilli(d.End)).Round(time.Minute))
-	r.cluster.awaitMerges(ctx, r.mergeWait)
+	fmt.Printf("aged: the blocks of dataset %s, and %v of samples from the sender\n", r.dataset.Name, time.Since(time.UnixMilli(r.dataset.End)).Round(time.Minute))
+	for _, c := range r.clusters() {
+		c.awaitMerges(ctx, r.mergeWait)
+	}
 	if slices.Contains(r.parts, "idle") {
 		if err := r.measureIdle(ctx); err != nil {
 			return err
@@ -113,12 +150,66 @@ func (r *agedRun) runSystems(ctx context.Context) (err error) {
 	work.Go(func() error { return r.sender.Run(workCtx, done) })
 	work.Go(func() error {
 		defer close(done)
-		return r.measureQueries(workCtx)
+		if err := r.measureBackground(workCtx); err != nil {
+			return err
+		}
+		return measure(workCtx)
 	})
 	if err := work.Wait(); err != nil {
 		return err
 	}
 	return r.countAfterRestart(ctx)
+}
+
+// startSystems starts muster and each other system that is installed, and adds their stop functions to r.stops.
+func (r *agedRun) startSystems(ctx context.Context) (err error) {
+	r.dir = filepath.Join(r.dir, r.dataset.Name)
+	if r.cluster, err = r.startCluster(ctx, r.withBinary("muster", r.binary)); err != nil {
+		return err
+	}
+	if r.baseline != "" {
+		if r.baselineCluster, err = r.startCluster(ctx, r.withBinary("baseline", r.baseline)); err != nil {
+			return err
+		}
+	}
+	if r.prometheus != "" {
+		r.prometheusPeer = r.addPeer()
+		if err := r.prometheusPeer.startAgedPrometheus(ctx, r.options, r.dataset); err != nil {
+			return err
+		}
+	}
+	r.alike = len(r.systems)
+	if !r.hasVictoriaMetrics() {
+		return nil
+	}
+	return r.addPeer().startAgedVictoriaMetrics(ctx, r.options, r.dataset)
+}
+
+func (r *agedRun) startCluster(ctx context.Context, b namedBinary) (*agedCluster, error) {
+	c, err := startAgedCluster(ctx, b.options, r.dataset, r.nodes, r.flags...)
+	if err != nil {
+		return nil, err
+	}
+	s := musterOf(c.Fleet)
+	s.name = fmt.Sprintf("%s, %d", b.name, r.nodes)
+	r.systems = append(r.systems, s)
+	r.stops = append(r.stops, c.Stop)
+	return c, nil
+}
+
+func (r *agedRun) addPeer() *peer {
+	p := &peer{}
+	r.systems = append(r.systems, &p.server)
+	r.stops = append(r.stops, p.stop)
+	return p
+}
+
+// clusters returns the muster clusters, in the order of r.systems.
+func (r *agedRun) clusters() []*agedCluster {
+	if r.baselineCluster == nil {
+		return []*agedCluster{r.cluster}
+	}
+	return []*agedCluster{r.cluster, r.baselineCluster}
 }
 
 // measureIdle measures the systems without writes or queries, after a pause in which they finish starting.
@@ -137,16 +228,13 @@ func (r *agedRun) measureIdle(ctx context.Context) error {
 	return r.profile(ctx, r.cluster.Fleet, "idle", 41*time.Second, func() error { return fleet.Rest(ctx, time.Second) })
 }
 
-func (r *agedRun) measureQueries(ctx context.Context) error {
-	if err := r.measureBackground(ctx); err != nil {
-		return err
-	}
-	parts := slices.DeleteFunc(aged.Parts(), func(p aged.Part) bool { return !slices.Contains(r.parts, p.Name) })
+func (r *agedRun) measureQueries(ctx context.Context, parts []aged.Part) error {
+	parts = slices.DeleteFunc(parts, func(p aged.Part) bool { return !slices.Contains(r.parts, p.Name) })
 	for _, p := range parts {
 		progress("measuring %s", p.Name)
 		for turn, b := range p.Bursts {
 			if err := r.measureBurst(ctx, b, turn); err != nil {
-				return fmt.Errorf("%s: %w", b.Row.Name, err)
+				return fmt.Errorf("%s: %w", cmp.Or(b.Row.Name, p.Name), err)
 			}
 		}
 	}

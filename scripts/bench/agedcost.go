@@ -107,20 +107,27 @@ func (r *agedRun) measureBurst(ctx context.Context, b aged.Burst, turn int) erro
 		}
 		costs[i] = millis[0] - r.background[i]*took.Seconds()
 	}
-	r.report.AddBurst(b.Row, costs)
-	if !r.report.HasPrometheus {
-		return nil
+	if b.Row.Name != "" {
+		r.report.AddBurst(b.Row, costs)
 	}
-	for i, path := range paths {
-		r.compared++
-		if err := aged.Compare(bodies[0][i], bodies[1][i]); err != nil {
-			r.different++
-			if r.different <= maxDifferences {
-				progress("%s: %s: %v", b.Row.Name, path, err)
-			}
+	for other := 1; other < r.alike; other++ {
+		for i, path := range paths {
+			r.noteComparison(r.systems[other], path, aged.Compare(bodies[0][i], bodies[other][i], r.tolerance))
 		}
 	}
 	return nil
+}
+
+// noteComparison counts a comparison with another system's response, and prints the first differences.
+func (r *agedRun) noteComparison(other *server, path string, difference error) {
+	r.compared++
+	if difference == nil {
+		return
+	}
+	r.different++
+	if r.different <= maxDifferences {
+		progress("%s: %s: %v", other.name, path, difference)
+	}
 }
 
 // getAll sends requests as a browser does, and returns the bodies. An incomplete or empty result is an error.

@@ -43,10 +43,14 @@ func (o options) prometheusData(ctx context.Context, d aged.Dataset) (string, er
 
 // victoriaMetricsData returns the fully merged data directory of one replica.
 func (o options) victoriaMetricsData(ctx context.Context, d aged.Dataset) (string, error) {
-	dir, err := o.generated(d, "victoriametrics", func(dir string) error {
+	format := "victoriametrics"
+	if o.victoriaMetrics == "" {
+		format += "-single"
+	}
+	dir, err := o.generated(d, format, func(dir string) error {
 		var p peer
 		defer p.stop()
-		pages, err := p.launchVictoriaMetrics(ctx, options{dir: dir, victoriaMetrics: o.victoriaMetrics}, 1)
+		pages, err := p.launchAgedVictoriaMetrics(ctx, options{dir: dir, victoriaMetrics: o.victoriaMetrics, victoriaSingle: o.victoriaSingle}, 1)
 		if err != nil {
 			return err
 		}
@@ -105,7 +109,7 @@ func diskPerSample(ctx context.Context, o options) (perSample []float64, _ error
 		}
 		dirs = append(dirs, dir)
 	}
-	if o.victoriaMetrics != "" {
+	if o.hasVictoriaMetrics() {
 		dir, err := o.victoriaMetricsData(ctx, d)
 		if err != nil {
 			return nil, err

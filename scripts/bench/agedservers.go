@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 	"github.com/muster-metrics/muster/scripts/bench/aged"
+	"github.com/muster-metrics/muster/scripts/robust/load"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -21,7 +22,7 @@ type agedCluster struct {
 	started  time.Time
 }
 
-func startAgedCluster(ctx context.Context, o options, d aged.Dataset, nodes int) (*agedCluster, error) {
+func startAgedCluster(ctx context.Context, o options, d aged.Dataset, nodes int, flags ...string) (*agedCluster, error) {
 	data, err := o.musterData(ctx, d)
 	if err != nil {
 		return nil, err
@@ -35,7 +36,7 @@ func startAgedCluster(ctx context.Context, o options, d aged.Dataset, nodes int)
 		return nil, err
 	}
 	f, err := fleet.Start(ctx, fleet.Config{
-		Binary: o.binary, Dir: o.dir, Nodes: nodes, Factor: nodes, Args: []string{"--grpc.tls", "off", "--objstore.config-file", config},
+		Binary: o.binary, Dir: o.dir, Nodes: nodes, Factor: nodes, Args: append(flags, "--grpc.tls", "off", "--objstore.config-file", config),
 	})
 	if err != nil {
 		return nil, err
@@ -147,19 +148,42 @@ func (p *peer) startAgedPrometheus(ctx context.Context, o options, d aged.Datase
 	return err
 }
 
-// startAgedVictoriaMetrics starts three equal replicas. The result cache has its default settings.
+func (o options) hasVictoriaMetrics() bool { return o.victoriaMetrics != "" || o.victoriaSingle != "" }
+
+// startAgedVictoriaMetrics starts three equal replicas, or a single node. The result cache has its default settings.
 func (p *peer) startAgedVictoriaMetrics(ctx context.Context, o options, d aged.Dataset) error {
 	data, err := o.victoriaMetricsData(ctx, d)
 	if err != nil {
 		return err
 	}
-	for i := range peerNodes {
+	replicas := peerNodes
+	if o.victoriaMetrics == "" {
+		replicas = 1
+	}
+	for i := range replicas {
 		if err := os.CopyFS(filepath.Join(o.dir, "victoriametrics", strconv.Itoa(i)), os.DirFS(data)); err != nil {
 			return err
 		}
 	}
-	_, err = p.launchVictoriaMetrics(ctx, o, peerNodes, "-cacheDataPath="+filepath.Join(o.dir, "vmselect"), "-search.maxQueueDuration=10m")
+	_, err = p.launchAgedVictoriaMetrics(ctx, o, replicas)
 	return err
+}
+
+// launchAgedVictoriaMetrics starts a cluster of n replicas if it is installed, and otherwise a single node with the
+// first replica's directory. It returns the replicas' HTTP addresses.
+func (p *peer) launchAgedVictoriaMetrics(ctx context.Context, o options, n int) ([]string, error) {
+	const queue = "-search.maxQueueDuration=10m"
+	if o.victoriaMetrics != "" {
+		return p.launchVictoriaMetrics(ctx, o, n, "-cacheDataPath="+filepath.Join(o.dir, "vmselect"), queue)
+	}
+	free, err := freeAddresses(ctx, 1)
+	if err != nil {
+		return nil, err
+	}
+	p.name, p.dir, p.url = "VictoriaMetrics, 1", filepath.Join(o.dir, "victoriametrics", "0"), "http://"+free[0]
+	p.targets = []load.Target{{Name: p.name, URL: p.url + "/api/v1/write"}}
+	return free, p.start(ctx, free[0], o.victoriaSingle, "-storageDataPath="+p.dir, "-retentionPeriod="+peerRetention,
+		"-httpListenAddr="+free[0], "-loggerLevel=ERROR", "-search.maxQueryDuration=10m", queue)
 }
 
 // postTo returns a function that sends a request to each server, without retries.

@@ -6,8 +6,8 @@
 // --history it checks the cost of reads and compactions in the bucket against fixed limits. With --rules
 // and --small-queries it compares the CPU time of rules and of small queries with Prometheus. With
 // --scraped one real Prometheus sends node exporter metrics to all clusters at once. With --aged it
-// measures a dashboard over 90 days of samples; see package aged. With --steady it measures memory at an
-// ordinary load; see package steady.
+// measures a dashboard and SLOs over months of samples; see package aged. With --steady it measures memory
+// at an ordinary load; see package steady.
 //
 // # Comparing two binaries
 //
@@ -94,6 +94,7 @@ type options struct {
 	nodeExporter    string
 	thanos          string
 	victoriaMetrics string // directory of vmstorage, vminsert and vmselect
+	victoriaSingle  string // single-node binary of VictoriaMetrics
 
 	dir string // parent directory of all data directories
 }
@@ -117,7 +118,7 @@ func main() {
 	flag.BoolVar(&o.rules, "rules", false, "compare 1,000 rules with Prometheus, and measure 10,000 rules in 100 tenants")
 	flag.DurationVar(&o.scraped, "scraped", 0, "measure for this long while one Prometheus sends node exporter metrics to all clusters at once")
 	flag.StringVar(&o.profiles, "profiles", "", "with --rules, --small-queries or --aged, a directory for the nodes' CPU profiles, which are taken after each measurement")
-	flag.StringVar(&o.aged, "aged", "", "measure a dashboard on three nodes with 90 days of samples: all, or some of "+strings.Join(agedParts(), ",")+"; needs Linux")
+	flag.StringVar(&o.aged, "aged", "", "measure a dashboard and SLOs on three nodes with months of samples: all, or some of "+strings.Join(agedParts(), ",")+"; needs Linux")
 	flag.StringVar(&o.steady, "steady", "", "measure memory at an ordinary load: all, or some of head,cluster,saturated,million; needs Linux")
 	flag.IntVar(&o.steadySeries, "steady-series", 0, "with --steady, the active series of head or million, a multiple of 500; turns their limits off")
 	flag.StringVar(&o.data, "data", "", "with --aged, a directory that keeps the generated data for later runs")
@@ -127,7 +128,7 @@ func main() {
 	flag.StringVar(&o.bursts, "bursts", "", "compare with --baseline by alternating bursts of writes and queries, under these loads: large, small, or large,small")
 	flag.StringVar(&o.history, "history", "", "check the cost of work in the bucket: reads, compaction, or reads,compaction; needs Linux, minio and thanos")
 	flag.IntVar(&o.fsync, "fsync", 0, "compare the writes of this many tenants with and without durability: fsync, by alternating bursts")
-	flag.StringVar(&o.baseline, "baseline", "", "another muster binary to compare with; needs --bursts, --scaling, --small-queries or --steady")
+	flag.StringVar(&o.baseline, "baseline", "", "another muster binary to compare with; needs --aged, --bursts, --scaling, --small-queries or --steady")
 	flag.StringVar(&o.baselineShards, "baseline-shards", "", "with --bursts, the shards with which the baseline's tenants are created")
 	flag.BoolVar(&o.queries, "queries", true, "with --bursts, also compare queries")
 	flag.IntVar(&o.deletions, "deletions", 0, "with --bursts, the number of deletions that the first tenant has, except on the baseline; they match no series")
@@ -142,6 +143,8 @@ func main() {
 		installed = filepath.Dir(installed)
 	}
 	flag.StringVar(&o.victoriaMetrics, "victoriametrics", installed, "directory of the vmstorage, vminsert and vmselect binaries to compare with; empty skips them")
+	installed, _ = exec.LookPath("victoria-metrics")
+	flag.StringVar(&o.victoriaSingle, "victoria-metrics", installed, "with --aged, the single-node binary to compare with if --victoriametrics is empty")
 	flag.Parse()
 	for n := range strings.SplitSeq(*nodes, ",") {
 		i, err := strconv.Atoi(n)
@@ -184,11 +187,11 @@ func run(ctx context.Context, o options) (err error) {
 	if o.steady != "" {
 		return measureSteady(ctx, o)
 	}
-	if o.baseline != "" && !o.smallQueries {
-		return errors.New("--baseline needs --bursts, --scaling, --small-queries or --steady, such as --bursts large")
-	}
 	if o.aged != "" {
 		return measureAged(ctx, o)
+	}
+	if o.baseline != "" && !o.smallQueries {
+		return errors.New("--baseline needs --aged, --bursts, --scaling, --small-queries or --steady, such as --bursts large")
 	}
 	if o.scraped > 0 {
 		return besidePrometheus(ctx, o, measureScraped)

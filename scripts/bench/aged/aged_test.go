@@ -45,7 +45,7 @@ func TestFirstLoadsHaveNewStepsAndRefreshesMoveToThePresent(t *testing.T) {
 func TestCompareAllowsOnlyRoundingErrors(t *testing.T) {
 	const want = `{"data":{"result":[{"metric":{"a":"b"},"values":[[1,"0"],[2,"3"]]}]}}`
 	compare := func(old, changed string) error {
-		return Compare([]byte(strings.Replace(want, old, changed, 1)), []byte(want))
+		return Compare([]byte(strings.Replace(want, old, changed, 1)), []byte(want), Rounding)
 	}
 	require.NoError(t, compare(`"3"`, `"3.000000000000001"`))
 	for _, change := range [][2]string{
@@ -60,15 +60,30 @@ func TestCompareAllowsOnlyRoundingErrors(t *testing.T) {
 	} {
 		require.Error(t, compare(change[0], change[1]), change)
 	}
-	require.Error(t, Compare([]byte(`{"data":["a"]}`), []byte(`{"data":["a","b"]}`)))
+	require.Error(t, Compare([]byte(`{"data":["a"]}`), []byte(`{"data":["a","b"]}`), Rounding))
+}
+
+func TestCompareWithoutToleranceFindsEveryBit(t *testing.T) {
+	const want = `{"data":{"result":[{"metric":{},"values":[[1,"0"],[2,"3"]]}]}}`
+	require.NoError(t, Compare([]byte(strings.ReplaceAll(want, ":", ": ")), []byte(want), 0))
+	for old, changed := range map[string]string{`"3"`: `"3.0000000000000004"`, `"0"`: `"-0"`} {
+		require.Error(t, Compare([]byte(strings.Replace(want, old, changed, 1)), []byte(want), 0), changed)
+	}
+}
+
+func TestTheSLOLoadsHaveTheirDocumentedSizes(t *testing.T) {
+	require.Len(t, Month(time.Now()).source(), 200+2*20)
+	many := ManySLOs(time.Now())
+	require.Len(t, many.source(), 20_000)
+	require.EqualValues(t, 29*48, many.source()[:1].skip(many.End))
 }
 
 func TestOnlyMustersMedianMustMeetTheLimit(t *testing.T) {
 	for median, passes := range map[float64]bool{20: true, 21: false, -1: false} {
-		r := Report{Systems: []string{"muster", "Prometheus", "other"}, HasPrometheus: true}
+		r := Report{Systems: []string{"muster", "Prometheus", "other"}, HasReference: true}
 		for _, cost := range []float64{500, -5, median} {
-			r.AddBurst(Row{"limited", 2}, []float64{cost, 10, 1000})
-			r.AddBurst(Row{"unlimited", 0}, []float64{1000, 10, 1000})
+			r.AddBurst(Row{Name: "limited", Limit: 2}, []float64{cost, 10, 1000})
+			r.AddBurst(Row{Name: "unlimited"}, []float64{1000, 10, 1000})
 		}
 		require.Equal(t, passes, r.Print(io.Discard) == nil, median)
 	}

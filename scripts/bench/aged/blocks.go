@@ -28,7 +28,7 @@ const (
 
 const (
 	bucketID     = "01J00000000000000000000000"
-	chunkRange   = 120 * scrapeInterval
+	chunkSamples = 120
 	segmentBytes = 128 << 20 // larger than any block
 )
 
@@ -46,7 +46,7 @@ func (d Dataset) WritePrometheus(ctx context.Context, dir string) error {
 	return w.writeUntil(ctx, dir, d.End, blockRange, finish)
 }
 
-// WriteMuster writes a bucket with compacted blocks, and a tenant's archive with two-hour blocks. The archived
+// WriteMuster writes a bucket with compacted blocks, and a tenant's archive with the local blocks. The archived
 // blocks are marked as uploaded, so the nodes neither upload them nor compact them in the bucket.
 func (d Dataset) WriteMuster(ctx context.Context, dir, tenant string) error {
 	bucket := filepath.Join(dir, BucketDir)
@@ -61,7 +61,11 @@ func (d Dataset) WriteMuster(ctx context.Context, dir, tenant string) error {
 	if err := w.writeUntil(ctx, bucket, d.localFrom, 14*day, func(b blockdir.Block) error { return finishUploaded(b, tenant) }); err != nil {
 		return err
 	}
-	return w.writeUntil(ctx, filepath.Join(dir, ArchiveDir), d.End, blockRange, finishArchived)
+	archive := filepath.Join(dir, ArchiveDir)
+	if err := w.writeUntil(ctx, archive, d.mergedUntil, day, finishArchived); err != nil {
+		return err
+	}
+	return w.writeUntil(ctx, archive, d.End, blockRange, finishArchived)
 }
 
 func finishUploaded(b blockdir.Block, tenant string) error {
@@ -166,13 +170,17 @@ func (w *blockWriter) writeFiles(ctx context.Context, dir string, end int64) (me
 }
 
 func (s *series) chunksUntil(end int64) (all []chunks.Meta, _ error) {
+	chunkRange := chunkSamples * s.oldInterval
+	if s.oldInterval == blockRange { // such a series stands for a scraped series, so each sample gets its own chunk
+		chunkRange = chunkSamples * s.interval
+	}
 	for s.next < end {
 		meta := chunks.Meta{Chunk: chunkenc.NewXORChunk(), MinTime: end}
 		app, err := meta.Chunk.Appender()
 		if err != nil {
 			return nil, err
 		}
-		for at, value := range s.until(floor(s.next, chunkRange) + chunkRange) {
+		for at, value := range s.until(min(end, floor(s.next, chunkRange)+chunkRange)) {
 			app.Append(0, at, value)
 			meta.MinTime, meta.MaxTime = min(meta.MinTime, at), at
 		}

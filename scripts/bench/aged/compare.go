@@ -12,16 +12,17 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 )
 
-// tolerance is the relative difference that another order of additions can cause.
-const tolerance = 1e-12
+// Rounding is the relative difference that another order of additions can cause.
+const Rounding = 1e-12
 
 // IsEmpty reports whether a response has no series or no label values. Every query of the benchmark has a result.
 func IsEmpty(body []byte) bool {
 	return bytes.Contains(body, []byte(`"result":[]`)) || bytes.Contains(body, []byte(`"data":[]`))
 }
 
-// Compare returns an error if two responses differ in their warnings, label values, series or points.
-func Compare(got, want []byte) error {
+// Compare returns an error if two responses differ in their warnings, label values, series or points. Values may
+// have a relative difference up to the tolerance. With a tolerance of zero, they must be equal in every bit.
+func Compare(got, want []byte, tolerance float64) error {
 	if bytes.Equal(got, want) {
 		return nil
 	}
@@ -52,10 +53,11 @@ func Compare(got, want []byte) error {
 	if err != nil {
 		return err
 	}
-	return compareSeries(gotSeries, wantSeries)
+	return CompareSeries(gotSeries, wantSeries, tolerance)
 }
 
-func compareSeries(got, want []fleet.Result) error {
+// CompareSeries is like Compare, for decoded responses.
+func CompareSeries(got, want []fleet.Result, tolerance float64) error {
 	if len(got) != len(want) {
 		return fmt.Errorf("%d series, want %d", len(got), len(want))
 	}
@@ -69,10 +71,17 @@ func compareSeries(got, want []fleet.Result) error {
 			if !found {
 				return fmt.Errorf("%v has no point at %d", g.Metric, at)
 			}
-			if math.IsNaN(value) != math.IsNaN(wanted) || math.Abs(value-wanted) > tolerance*min(math.Abs(value), math.Abs(wanted)) {
+			if differ(value, wanted, tolerance) {
 				return fmt.Errorf("%v is %v at %d, want %v", g.Metric, value, at, wanted)
 			}
 		}
 	}
 	return nil
+}
+
+func differ(a, b, tolerance float64) bool {
+	if tolerance == 0 {
+		return math.Float64bits(a) != math.Float64bits(b)
+	}
+	return math.IsNaN(a) != math.IsNaN(b) || math.Abs(a-b) > tolerance*min(math.Abs(a), math.Abs(b))
 }

@@ -1,11 +1,12 @@
-// Package aged provides the data, queries and report of make bench ONLY=aged, which measures a dashboard on a
-// cluster with months of samples.
+// Package aged provides the data, queries and report of make bench ONLY=aged, which measures a dashboard and
+// SLOs on a cluster with months of samples.
 //
 //	exporter.go  lists the series of a node exporter
 //	source.go    generates their samples
 //	blocks.go    writes the samples as blocks of muster and of Prometheus
 //	sender.go    sends the samples with remote write
 //	queries.go   defines the dashboard, and the order of its loads
+//	slo.go       defines the series, queries and rules of SLOs
 //	compare.go   compares two responses
 //	report.go    prints the table, and checks the limits
 //
@@ -25,12 +26,32 @@
 //
 // The disk per sample is measured on one replica, for two separate days in which every series has every sample.
 //
+// # SLOs
+//
+// PARTS=slo has a separate dataset: 31 days, of which 16 are only in the bucket, with a sample every 30 s. It has 200
+// counters with resets, 20 error ratios and 20 series of up. Each case is also a part of its own, such as slo-rule.
+// The ratios and limits refer to a second cluster that runs BASELINE, which should be muster 0.8.0. Each of muster's
+// responses must equal the baseline's and Prometheus' in every bit. Two bursts that are not measured precede a
+// repeated query, because a node caches a selector at its second query.
+//
+// The cost of a rule is the CPU time between the start and the end of an evaluation, as /api/v1/rules reports them.
+// The systems evaluate the rule during the same period. The last recorded result must equal the other systems'
+// response to the rule's query. VictoriaMetrics has no rules.
+//
+// PARTS=slo-memory gives a single node the default budget of a machine with 1 GiB, so that one cache gets all
+// entries. A group of 100 rules reads four weeks of 20,000 series, with a sample every 30 minutes, and the sender
+// writes each series every minute. Four graphs are refreshed after each evaluation; together with the rules, they
+// exceed the cache. No rule or write may fail, the peak of anonymous memory must stay within the budget, the rules must
+// cost no more than on the baseline, and the graphs must still come from the cache.
+//
 // # Repeated runs
 //
 // PARTS selects parts, and BENCH passes these flags:
 //
 //   - --data DIR keeps the generated data, which is replaced every two hours. Empty DIR after changing the series.
 //   - --prometheus= and --victoriametrics= leave out a system. Without Prometheus no limit or response is checked.
+//     The SLOs need only a baseline for that.
+//   - --victoria-metrics names VictoriaMetrics' single-node binary, which runs if its cluster is not installed.
 //   - --merge-wait limits the wait for the nodes to merge their blocks.
 //   - --profiles DIR repeats each part after the measurements, and saves the nodes' CPU profiles.
 package aged

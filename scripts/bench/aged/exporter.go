@@ -13,6 +13,8 @@ type shape struct {
 	level             int64  // first value in units; a gauge stays near it
 	change            int64  // typical change in units
 	percent           uint64 // share of the scrapes in which the value changes
+	most              int64  // highest value in units, or 0
+	resetEvery        uint64 // mean number of samples between two resets of a counter, or 0
 	multiple, divisor float64
 }
 
@@ -46,7 +48,18 @@ func instance(host int) string { return fmt.Sprintf("host%d:9100", host) }
 
 func (e *exporter) add(isDense bool, name string, values shape, pairs ...string) {
 	pairs = append(pairs, "__name__", name, "job", "node", "instance", instance(e.host))
-	e.series = append(e.series, &series{labels: labels.FromStrings(pairs...), shape: values, isDense: isDense})
+	times := schedule{offset: int64(e.host) * scrapeGap, interval: scrapeInterval, oldInterval: blockRange}
+	if isDense {
+		times.oldInterval = scrapeInterval
+	}
+	e.series = append(e.series, &series{labels: labels.FromStrings(pairs...), shape: values, schedule: times})
+}
+
+func nodeExporters() (all []*series) {
+	for host := range hosts {
+		all = append(all, seriesOf(host)...)
+	}
+	return all
 }
 
 func seriesOf(host int) []*series {

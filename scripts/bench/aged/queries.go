@@ -9,6 +9,7 @@ import (
 
 // Burst is a set of requests whose cost is measured together.
 type Burst struct {
+	// Row is zero for a burst that only fills the caches.
 	Row Row
 	// AfterWrite makes the burst wait for the sender's next write.
 	AfterWrite bool
@@ -24,7 +25,7 @@ type Part struct {
 	Profiles map[string]func(i int64) Burst
 }
 
-// Parts returns all parts that consist of queries. Each range has the step that Grafana would choose.
+// Parts returns the parts that query the Quarter dataset. Each range has the step that Grafana would choose.
 func Parts() []Part {
 	return []Part{
 		view{name: "1h", length: hour, step: 15 * second, firstLimit: 3.8, refreshLimit: 3.8}.part(5, 5),
@@ -33,7 +34,7 @@ func Parts() []Part {
 		view{name: "15d", length: 15 * day, step: 20 * minute, firstLimit: 1.6, refreshLimit: 0.33}.part(5, 1),
 		view{name: "90d", length: 90 * day, step: 2 * hour, firstLimit: 1.6, refreshLimit: 0.33}.part(3, 1),
 		repeated("labels", 31, labelValues),
-		repeated("slo", sloBursts, slo),
+		repeated("instant", sloBursts, slo),
 	}
 }
 
@@ -85,8 +86,8 @@ const refreshes = 3
 // refresh is later by a minute, or by a step if that is longer, so that it has new points. To avoid waiting for
 // hours, such a sequence starts in the past, and its last refresh ends at the present.
 func (v view) part(firstLoads, refreshed int64) Part {
-	first := Row{v.name + ", first load", v.firstLimit}
-	refresh := Row{v.name + ", refresh", v.refreshLimit}
+	first := Row{Name: v.name + ", first load", Limit: v.firstLimit}
+	refresh := Row{Name: v.name + ", refresh", Limit: v.refreshLimit}
 	p := Part{Name: v.name}
 	for extra := firstLoads - 1; extra >= 0; extra-- {
 		step := v.step + extra*second
@@ -137,7 +138,7 @@ func repeated(name string, times int64, burst func(i int64) Burst) Part {
 // labelValues is the request that fills the dashboard's list of hosts.
 func labelValues(int64) Burst {
 	match := url.Values{"match[]": {`node_uname_info{job="node"}`}}.Encode()
-	return Burst{Row: Row{"label values, 15d", 12}, Paths: func(present int64) []string {
+	return Burst{Row: Row{Name: "label values, 15d", Limit: 12}, Paths: func(present int64) []string {
 		return []string{fmt.Sprintf("/api/v1/label/instance/values?%s&start=%d&end=%d", match, (present-15*day)/second, present/second)}
 	}}
 }

@@ -11,22 +11,24 @@ import (
 // Row identifies a line of the report.
 type Row struct {
 	Name string
-	// Limit is the highest cost allowed for muster, as a multiple of Prometheus'. Zero means no limit.
+	// Limit is the highest cost allowed for muster, as a multiple of the reference's. Zero means no limit.
 	Limit float64
+	// Aim is printed beside the limit, and is not checked.
+	Aim string
 }
 
 // Report collects the measurements of all systems.
 type Report struct {
-	// Systems has the column titles: first muster, then Prometheus if HasPrometheus is set, then any others.
-	Systems       []string
-	HasPrometheus bool
+	// Systems has the column titles: first muster, then the reference of the ratios if HasReference is set, then any others.
+	Systems      []string
+	HasReference bool
 
 	rows    []Row
 	bursts  map[Row][][]float64
 	figures []string
 }
 
-// AddBurst records each system's cost of one burst, in milliseconds.
+// AddBurst records each system's cost of one burst, in milliseconds. The last systems may be left out.
 func (r *Report) AddBurst(row Row, costs []float64) {
 	if r.bursts == nil {
 		r.bursts = map[Row][][]float64{}
@@ -57,19 +59,26 @@ func (r *Report) Print(w io.Writer) (missed error) {
 	for _, row := range r.rows {
 		cells := []string{row.Name}
 		for system := range r.Systems {
+			if system >= len(r.bursts[row][0]) {
+				cells = append(cells, "")
+				continue
+			}
 			cell := fmt.Sprintf("%.1f ms", Median(r.bursts[row], func(costs []float64) float64 { return costs[system] }))
-			if r.HasPrometheus && system != 1 {
-				cell = fmt.Sprintf("%.2f × (%s)", r.ratio(row, system), cell)
+			if r.HasReference && system != 1 {
+				cell = fmt.Sprintf("%.3f × (%s)", r.ratio(row, system), cell)
 			}
 			cells = append(cells, cell)
 		}
 		limit := ""
-		if r.HasPrometheus && row.Limit > 0 {
+		if r.HasReference && row.Limit > 0 {
 			limit = fmt.Sprintf("%v ×", row.Limit)
 			// A cost below zero means that the background rate was overestimated.
 			if ratio := r.ratio(row, 0); ratio <= 0 || ratio > row.Limit {
 				limit += ", missed"
-				missed = errors.Join(missed, fmt.Errorf("%s: %.2f times Prometheus' CPU time, want 0 to %v", row.Name, ratio, row.Limit))
+				missed = errors.Join(missed, fmt.Errorf("%s: %.3f times the CPU time of %s, want 0 to %v", row.Name, ratio, r.Systems[1], row.Limit))
+			}
+			if row.Aim != "" {
+				limit += "; aim: " + row.Aim
 			}
 		}
 		fmt.Fprint(w, tableLine(cells, limit))

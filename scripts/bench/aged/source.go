@@ -31,6 +31,9 @@ type Dataset struct {
 	start     int64
 	localFrom int64 // older samples are only in the bucket
 	denseFrom int64 // from this time on, every series has every sample
+	// mergedUntil is the end of the local blocks that are written as whole days, so that the nodes need not merge them.
+	mergedUntil int64
+	list        func() []*series // nil for the node exporters
 }
 
 // Quarter returns the 90 days that are queried. As in Prometheus, one to three hours are left for the head.
@@ -53,15 +56,17 @@ func (d Dataset) Samples() int64 { return d.source().skip(d.End) }
 // source generates the samples of all series, which are sorted by their labels.
 type source []*series
 
-func (d Dataset) source() (all source) {
-	for host := range hosts {
-		for _, s := range seriesOf(host) {
-			s.random.Seed(labels.StableHash(s.labels), 0)
-			s.units = s.level
-			s.next = d.start + int64(host)*scrapeGap + 250
-			s.denseFrom = d.denseFrom
-			all = append(all, s)
-		}
+func (d Dataset) source() source {
+	list := d.list
+	if list == nil {
+		list = nodeExporters
+	}
+	all := list()
+	for _, s := range all {
+		s.random.Seed(labels.StableHash(s.labels), 0)
+		s.units = s.level
+		s.next = d.start + s.offset + 250
+		s.denseFrom = d.denseFrom
 	}
 	slices.SortFunc(all, func(a, b *series) int { return labels.Compare(a.labels, b.labels) })
 	return all
@@ -77,10 +82,17 @@ func (src source) skip(end int64) (samples int64) {
 	return samples
 }
 
+// schedule describes the timestamps of a series.
+type schedule struct {
+	offset      int64 // of the first sample; a multiple of scrapeGap
+	interval    int64
+	oldInterval int64 // before Dataset.denseFrom
+}
+
 type series struct {
 	shape
+	schedule
 	labels    labels.Labels
-	isDense   bool
 	denseFrom int64
 
 	random rand.PCG
@@ -93,10 +105,10 @@ func (s *series) until(end int64) iter.Seq2[int64, float64] {
 	return func(yield func(int64, float64) bool) {
 		for s.next < end {
 			at := s.next + delayOf(s.next)
-			if s.isDense || s.next >= s.denseFrom {
-				s.next += scrapeInterval
+			if s.next >= s.denseFrom {
+				s.next += s.interval
 			} else {
-				s.next += blockRange
+				s.next += s.oldInterval
 			}
 			if !yield(at, s.nextValue()) {
 				return
@@ -115,6 +127,9 @@ func delayOf(scheduled int64) int64 {
 }
 
 func (s *series) nextValue() float64 {
+	if s.resetEvery > 0 && s.random.Uint64()%s.resetEvery == 0 {
+		s.units = 0
+	}
 	if draw := s.random.Uint64(); draw%100 < s.percent {
 		fraction := int64(draw >> 32) // of 1<<32
 		if s.isCounter {
@@ -123,6 +138,9 @@ func (s *series) nextValue() float64 {
 			noise := ((4*s.change+1)*fraction)>>32 - 2*s.change
 			s.units = max(0, s.units+(s.level-s.units)/10+noise)
 		}
+	}
+	if s.most > 0 {
+		s.units = min(s.units, s.most)
 	}
 	return float64(s.units) * s.multiple / s.divisor
 }
