@@ -7,7 +7,6 @@ import (
 	"github.com/muster-metrics/muster/api/prom/pieces"
 	"github.com/muster-metrics/muster/api/prom/resultcache"
 	"github.com/muster-metrics/muster/api/prom/summary"
-	"github.com/muster-metrics/muster/cluster/coverage"
 )
 
 // The segments of a summary.Table are the steps of an entry in the result cache, and are validated like a graph's steps.
@@ -17,7 +16,7 @@ import (
 // cost no request for stamps.
 
 const (
-	// maxSummarisedTenants limits the tenants of a query with summaries, because they are read one after the other.
+	// maxSummarisedTenants limits the requests for stamps of a selector, as for a graph.
 	maxSummarisedTenants = maxReaches
 	// maxSummarySelects limits the selects between reused segments. Each repeats the lookups in the index.
 	maxSummarySelects = 8
@@ -49,10 +48,11 @@ func (u *summaryUpdate) discard() {
 	}
 }
 
-// lookUp finds the cached segments whose stamps are unchanged. It must run before the read's selects.
-func (r *summaryRead) lookUp(ctx context.Context) {
+// lookUp starts to fetch stamps, if the cache has or should get the read's summaries. Otherwise it returns nil. The
+// returned function waits for the stamps and finds the unchanged segments. It must run before the read's selects.
+func (r *summaryRead) lookUp(ctx context.Context) (validate func()) {
 	if !r.summaries.caches {
-		return
+		return nil
 	}
 	results := r.api.results
 	u := &summaryUpdate{key: r.key, segments: r.grid.Segments}
@@ -61,15 +61,27 @@ func (r *summaryRead) lookUp(ctx context.Context) {
 	known := slices.DeleteFunc(results.Get(u.key), func(e *resultcache.Entry) bool { return e.Steps.Overlap(u.segments) == 0 })
 	tables := slices.DeleteFunc(slices.Clone(known), (*resultcache.Entry).IsPlaceholder)
 	if len(known) == 0 || (len(tables) == 0 && !results.HasSpaceFor(u.key, known[0])) {
-		return
+		return nil
 	}
 	r.useSummaries()
-	r.stamped = append(r.stamped, coverage.PeriodOf(r.period.From, r.period.To))
-	stamps, read := r.fetchStamps(ctx, r.tenant, r.period.From, r.period.To)
-	r.forgetRead(read) // until a segment is reused
-	u.stampReads = stampReads{reads: []*tenantRead{read}, silent: len(read.asked) - read.responses}
-	u.inputs = []resultcache.Input{resultcache.NewInput(pieces.Reach{To: u.segments.Interval - 1}, stamps)}
-	if read.bucket != nil && !read.bucket.exact {
+	fetched := make(chan struct{})
+	r.running.Go(func() {
+		defer close(fetched)
+		stamps, read := r.fetchStamps(ctx, r.tenant, r.period.From, r.period.To)
+		r.forgetRead(read) // until a segment is reused
+		u.stampReads = stampReads{reads: []*tenantRead{read}, silent: len(read.asked) - read.responses}
+		u.inputs = []resultcache.Input{resultcache.NewInput(pieces.Reach{To: u.segments.Interval - 1}, stamps)}
+	})
+	return func() {
+		<-fetched
+		r.reuse(tables)
+	}
+}
+
+// reuse chooses the entry with the most unchanged segments, if there is any.
+func (r *summaryRead) reuse(tables []*resultcache.Entry) {
+	u := r.update
+	if b := u.reads[0].bucket; b != nil && !b.exact {
 		return
 	}
 	entry, reused := resultcache.Best(tables, u.segments, u.inputs)

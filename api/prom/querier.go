@@ -13,6 +13,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/tsdb/budget"
 	"github.com/muster-metrics/muster/tsdb/dedup"
 )
@@ -23,6 +24,7 @@ type querier struct {
 	*query
 	mint, maxt   int64
 	summaryReads map[summaryID]*summaryRead
+	afterStamps  []func() // start the selects of the summaryReads that have asked for stamps
 
 	mu      sync.Mutex
 	cancels []context.CancelFunc
@@ -76,7 +78,7 @@ func (q *querier) Select(ctx context.Context, sorted bool, hints *storage.Select
 	}
 	ctx = q.untilClosed(ctx)
 	if s := q.newSummarisedSelect(ctx, hints, ms); s != nil {
-		return s.run(ctx, req, ms, sorted)
+		return s.start(ctx, req, ms, sorted)
 	}
 	return q.selectTenants(ctx, req, ms, sorted, q.selectFrom)
 }
@@ -108,12 +110,17 @@ func (q *querier) selectTenants(ctx context.Context, req *peerpb.SelectRequest, 
 // Other members send only the chunks that this node does not have. For a reduction, this node's
 // series are streamed like theirs instead, so that they are never all in memory.
 func (q *querier) selectFrom(ctx context.Context, t *clusterpb.Tenant, template *peerpb.SelectRequest) storage.SeriesSet {
+	return q.selectWithin(ctx, t, template)
+}
+
+// selectWithin is like selectFrom, but also asks the members of some longer periods.
+func (q *querier) selectWithin(ctx context.Context, t *clusterpb.Tenant, template *peerpb.SelectRequest, periods ...ring.Period) storage.SeriesSet {
 	req := &peerpb.SelectRequest{
 		Tenant: t.GetId(), Incarnation: t.GetIncarnation(), MinTime: template.MinTime, MaxTime: template.MaxTime,
 		Matchers: template.Matchers, SkipChunks: template.SkipChunks, Limit: template.Limit, MarkCopies: q.votes.Mode == dedup.CountVotes,
 		DeletionsRevision: t.GetDeletions().GetRevision(), WithPendingDeletions: template.WithPendingDeletions,
 	}
-	tracked, nodes := q.startRead(t, req.MinTime, req.MaxTime)
+	tracked, nodes := q.startRead(t, req.MinTime, req.MaxTime, periods...)
 	set := &replicaSet{ctx: ctx, read: tracked, query: q.query, limit: int(req.Limit), kept: dedup.ChunkStore{Account: q.account}}
 	set.reducer = q.newReducer(estimate.SelectorOf(ctx).Reduction())
 	if slices.Contains(nodes, q.api.cfg.Self) {

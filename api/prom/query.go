@@ -123,15 +123,15 @@ func (q *query) memberResponded(read *tenantRead, node string, p *peerpb.Provena
 }
 
 // startRead registers a new read of a tenant for the completeness check, and returns its record and
-// the nodes to read from.
-func (q *query) startRead(t *clusterpb.Tenant, mint, maxt int64) (*tenantRead, []string) {
+// the nodes to read from, which include the nodes of the further periods.
+func (q *query) startRead(t *clusterpb.Tenant, mint, maxt int64, further ...ring.Period) (*tenantRead, []string) {
 	read := &tenantRead{
 		tenant: t.GetId(), incarnation: t.GetIncarnation(), period: coverage.PeriodOf(mint, maxt),
 		asked: map[string]bool{}, answers: map[ring.Store][]storeAnswer{}, droppedBefore: t.GetDrops().GetBeforeMs(),
 		deletions: t.GetDeletions().GetRevision(),
 	}
 	stores := coverage.Stores(q.state, t, read.period)
-	for _, p := range q.stamped {
+	for _, p := range slices.Concat(q.stamped, further) {
 		maps.Copy(stores, coverage.Stores(q.state, t, p))
 	}
 	nodes := nodesOf(q.state, stores)

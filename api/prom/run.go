@@ -91,13 +91,16 @@ func (x *execution) runWithMemory(ctx context.Context, mode dedup.VoteMode) (*re
 		if err == nil {
 			return out, v, nil
 		}
+		if errors.Is(err, budget.ErrMemory) && x.usedSummaries {
+			x.withoutSummaries = true
+			account.Close()
+			account = memory.OpenQuery(x.scope.tenant)
+			continue
+		}
 		account, err = x.awaitMemory(ctx, account, err)
 		switch {
 		case exceedsMemory(err) && x.canReduce:
 			x.reduce = true
-			account = memory.OpenQuery(x.scope.tenant)
-		case exceedsMemory(err) && x.usedSummaries:
-			x.withoutSummaries = true
 			account = memory.OpenQuery(x.scope.tenant)
 		case x.pieceLength.halve(err): // the wait for memory has shown that the piece cannot fit
 			account = memory.OpenQuery(x.scope.tenant)
@@ -153,6 +156,7 @@ func (x *execution) withAdvice(err error) error {
 // which the result must be checked. If it succeeds, the response owns the account.
 func (x *execution) runOnce(ctx context.Context, account *budget.Account, mode dedup.VoteMode) (*response, completeness, error) {
 	if err := x.enterGate(ctx); err != nil {
+		x.usedSummaries = false
 		return nil, completeness{}, err
 	}
 	a, e := x.api, x.endpoint

@@ -16,6 +16,7 @@ import (
 	"github.com/muster-metrics/muster/api/prom/summary"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/tsdb/budget"
 	"github.com/muster-metrics/muster/tsdb/dedup"
 )
 
@@ -45,7 +46,7 @@ type summaryWork struct {
 	updates []*summaryUpdate
 }
 
-// useSummaries makes the query run again without summaries if it exceeds its memory from now on.
+// useSummaries makes the query run again without summaries if it lacks memory from now on.
 func (q *query) useSummaries() {
 	q.summaries.used = true
 	q.account.SetFallback(true)
@@ -82,22 +83,26 @@ func (q *querier) newSummarisedSelect(ctx context.Context, h *storage.SelectHint
 	return &summarisedSelect{querier: q, function: h.Func, grid: grid}
 }
 
-// run returns the selector's series in their usual order, and tells the engine which of them hold results.
-func (s *summarisedSelect) run(ctx context.Context, req *peerpb.SelectRequest, ms []*labels.Matcher, sorted bool) storage.SeriesSet {
-	all, err := drain(s.selectTenants(ctx, req, ms, sorted, s.selectResults))
-	if err != nil {
-		return storage.ErrSeriesSet(err)
-	}
-	if len(all) != s.returned { // the tenant label has merged two series, and their results do not add up
-		return s.selectTenants(ctx, req, ms, sorted, s.selectFrom)
-	}
-	selector := estimate.SelectorOf(ctx)
-	for _, series := range all {
-		if series.Period == s.resultPeriod() {
-			selector.MarkResults(series.Lset)
+// start sends the first requests, and returns the selector's series in their usual order. Reading the set tells the
+// engine which series hold results.
+func (s *summarisedSelect) start(ctx context.Context, req *peerpb.SelectRequest, ms []*labels.Matcher, sorted bool) storage.SeriesSet {
+	set := s.selectTenants(ctx, req, ms, sorted, s.selectResults)
+	return &lazySet{load: func() ([]*dedup.Series, error) {
+		all, err := drain(set)
+		if err != nil {
+			return nil, err
 		}
-	}
-	return &seriesList{left: all}
+		if len(all) != s.returned { // the tenant label has merged two series, and their results do not add up
+			return drain(s.selectTenants(ctx, req, ms, sorted, s.selectFrom))
+		}
+		selector := estimate.SelectorOf(ctx)
+		for _, series := range all {
+			if series.Period == s.resultPeriod() {
+				selector.MarkResults(series.Lset)
+			}
+		}
+		return all, nil
+	}}
 }
 
 // resultPeriod is the period of a series of results. The period of an ordinary series starts earlier.
@@ -107,7 +112,6 @@ func (s *summarisedSelect) resultPeriod() dedup.Period {
 
 // selectResults is like querier.selectFrom, but replaces the samples of series with their results.
 func (s *summarisedSelect) selectResults(ctx context.Context, t *clusterpb.Tenant, req *peerpb.SelectRequest) storage.SeriesSet {
-	selected := s.selected.Load()
 	key := s.sourcesKey([]*clusterpb.Tenant{t})
 	key.Expression = matchersText(req.Matchers)
 	key.Summaries = summary.KindOf(s.function)
@@ -120,18 +124,16 @@ func (s *summarisedSelect) selectResults(ctx context.Context, t *clusterpb.Tenan
 	if read == nil {
 		read = &summaryRead{querier: s.querier, summaryID: id, grid: s.grid, tenant: t, matchers: req.Matchers}
 		read.period = summary.Period{From: req.MinTime, To: req.MaxTime}
-		if err := read.run(ctx); err != nil {
-			return storage.ErrSeriesSet(err)
-		}
+		read.start(ctx)
 		s.summaryReads[id] = read
 	}
-	all, err := s.evaluate(ctx, read)
-	if err != nil {
-		return storage.ErrSeriesSet(err)
-	}
-	s.returned += len(all)
-	s.selected.Store(selected + int64(len(all))) // several selects have counted each series
-	return &seriesList{left: all}
+	return &lazySet{load: func() ([]*dedup.Series, error) {
+		selected := s.selected.Load()
+		all, err := s.evaluate(ctx, read)
+		s.returned += len(all)
+		s.selected.Store(selected + int64(len(all))) // several selects have counted each series
+		return all, err
+	}}
 }
 
 // matchersText returns a different text for each list of matchers.
@@ -145,34 +147,18 @@ func matchersText(ms []*peerpb.Matcher) string {
 
 // evaluate returns each series of a read with its results, or else with its samples.
 func (s *summarisedSelect) evaluate(ctx context.Context, read *summaryRead) ([]*dedup.Series, error) {
-	var (
-		all     []*dedup.Series
-		points  []promql.FPoint
-		kept    dedup.ChunkStore
-		scratch = read.table.NewSeries()
-	)
-	for row := range read.table.Len() {
-		var isProven bool
-		points, isProven = scratch.Evaluate(points[:0], s.function, row)
-		if !isProven {
-			read.update.discard()
-			if read.reusesSegments() {
-				return s.evaluateWithoutCache(ctx, read)
-			}
-			all = append(all, read.ordinary[row])
-			continue
-		}
-		chunks, err := encodePoints(points)
-		if err != nil {
-			return nil, err
-		}
-		results := &dedup.Series{Lset: read.table.Labels(row), Period: s.resultPeriod()}
-		var size int64
-		results.Chunks, size = kept.Keep(nil, chunks, true)
-		if s.charge(resultCost+size+selectedSize(results.Lset)) != nil {
-			return nil, s.Failure()
-		}
-		all = append(all, results)
+	if err := read.finish(ctx); err != nil {
+		return nil, err
+	}
+	if read.table == nil {
+		return read.withSamples(ctx)
+	}
+	memory := s.account.Part()
+	all, ok := s.evaluateRows(read, memory)
+	if !ok {
+		memory.Close()
+		read.dropTable()
+		return read.withSamples(ctx)
 	}
 	if read.reusesSegments() {
 		return all, nil
@@ -180,11 +166,32 @@ func (s *summarisedSelect) evaluate(ctx context.Context, read *summaryRead) ([]*
 	return append(all, read.ordinary[len(all):]...), nil
 }
 
-func (s *summarisedSelect) evaluateWithoutCache(ctx context.Context, read *summaryRead) ([]*dedup.Series, error) {
-	if err := read.runWithoutCache(ctx); err != nil {
-		return nil, err
+// evaluateRows returns a series for each row of the read's table. It returns false if the results do not fit into
+// memory, or if the engine needs samples that were not read.
+func (s *summarisedSelect) evaluateRows(read *summaryRead, memory *budget.Account) (all []*dedup.Series, ok bool) {
+	var points []promql.FPoint
+	var kept dedup.ChunkStore
+	scratch := read.table.NewSeries()
+	for row := range read.table.Len() {
+		points, ok = scratch.Evaluate(points[:0], s.function, row)
+		if !ok && read.reusesSegments() {
+			return nil, false
+		}
+		if !ok {
+			read.update.discard()
+			all = append(all, read.ordinary[row])
+			continue
+		}
+		chunks, err := encodePoints(points)
+		results := &dedup.Series{Lset: read.table.Labels(row), Period: s.resultPeriod()}
+		var size int64
+		results.Chunks, size = kept.Keep(nil, chunks, true)
+		if err != nil || memory.Charge(resultCost+size+selectedSize(results.Lset)) != nil {
+			return nil, false
+		}
+		all = append(all, results)
 	}
-	return s.evaluate(ctx, read)
+	return all, true
 }
 
 // encodePoints returns one chunk with the points, or none.
@@ -210,20 +217,26 @@ func drain(set storage.SeriesSet) (all []*dedup.Series, _ error) {
 	return all, set.Err()
 }
 
-// seriesList implements storage.SeriesSet.
-type seriesList struct {
+// lazySet is a storage.SeriesSet that loads its series in the first call of Next.
+type lazySet struct {
+	load    func() ([]*dedup.Series, error) // nil once it has run
 	current *dedup.Series
 	left    []*dedup.Series
+	err     error
 }
 
-func (l *seriesList) Next() bool {
-	if len(l.left) == 0 {
+func (l *lazySet) Next() bool {
+	if l.load != nil {
+		l.left, l.err = l.load()
+		l.load = nil
+	}
+	if len(l.left) == 0 || l.err != nil {
 		return false
 	}
 	l.current, l.left = l.left[0], l.left[1:]
 	return true
 }
 
-func (l *seriesList) At() storage.Series              { return l.current }
-func (*seriesList) Err() error                        { return nil }
-func (*seriesList) Warnings() annotations.Annotations { return nil }
+func (l *lazySet) At() storage.Series              { return l.current }
+func (l *lazySet) Err() error                      { return l.err }
+func (*lazySet) Warnings() annotations.Annotations { return nil }

@@ -51,7 +51,9 @@ func TestTheLongRangesOfAQueryAreReadConcurrently(t *testing.T) {
 		}
 		m, expr := b.members[0], strings.Join(terms, " + ")
 		m.query("a", expr, "timeout", "10s", "stats", "true").requireComplete(t)
-		m.query("a", expr, "timeout", "10s").requireComplete(t)
+		for range 3 { // the later queries also fetch stamps
+			m.query("a", expr, "timeout", "10s").requireComplete(t)
+		}
 	})
 }
 

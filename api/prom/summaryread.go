@@ -10,8 +10,10 @@ import (
 
 	"github.com/muster-metrics/muster/api/prom/resultcache"
 	"github.com/muster-metrics/muster/api/prom/summary"
+	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/tsdb/budget"
 	"github.com/muster-metrics/muster/tsdb/dedup"
 )
 
@@ -34,7 +36,10 @@ type summaryRead struct {
 	cached *summary.Table // nil if no segment is reused
 	reused []bool         // whether cached has the summaries of each segment
 
-	table *summary.Table
+	sets []storage.SeriesSet // one for each period without reused segments; nil once they are read
+
+	table  *summary.Table  // nil if all series need the engine
+	memory *budget.Account // of the table
 	// If no segment is reused, ordinary has all series with their samples, in the order of the table's rows. The table
 	// then ends before the first series that cannot be summarised.
 	ordinary []*dedup.Series
@@ -42,84 +47,97 @@ type summaryRead struct {
 
 func (r *summaryRead) reusesSegments() bool { return r.cached != nil }
 
-// run builds the table.
-func (r *summaryRead) run(ctx context.Context) error {
-	r.lookUp(ctx)
-	isWhole, err := r.build(ctx)
-	switch {
-	case err != nil:
-		return err
-	case isWhole:
-		r.update.finish(r.table)
-		return nil
+// start sends the requests for stamps, or else the selects. It waits for no member, so that the requests of all
+// selectors run concurrently.
+func (r *summaryRead) start(ctx context.Context) {
+	validate := r.lookUp(ctx)
+	if validate == nil {
+		r.selectMissing(ctx)
+		return
 	}
-	r.update.discard()
-	if r.reusesSegments() {
-		return r.runWithoutCache(ctx)
-	}
-	return nil
+	r.afterStamps = append(r.afterStamps, func() {
+		validate()
+		r.selectMissing(ctx)
+	})
 }
 
-// runWithoutCache builds the table again, so that all series have their samples.
-func (r *summaryRead) runWithoutCache(ctx context.Context) error {
-	r.cached, r.reused = nil, nil
-	_, err := r.build(ctx)
-	return err
+// selectMissing starts a select for each period that the reused segments leave. All go to the members that have sent
+// the stamps.
+func (r *summaryRead) selectMissing(ctx context.Context) {
+	missing := r.grid.Missing(r.period, r.reused)
+	if r.ChargeSelects(len(missing)) != nil {
+		return
+	}
+	for _, p := range missing {
+		req := &peerpb.SelectRequest{Matchers: r.matchers, MinTime: p.From, MaxTime: p.To}
+		set := r.selectWithin(ctx, r.tenant, req, coverage.PeriodOf(r.period.From, r.period.To))
+		r.sets = append(r.sets, set)
+		if replicas, ok := set.(*replicaSet); ok && r.update != nil {
+			r.update.selects = append(r.update.selects, replicas.read)
+		}
+	}
 }
 
-// build reads the times without reused segments, and merges all sources by their labels. It reports whether it could
-// summarise all series.
-func (r *summaryRead) build(ctx context.Context) (isWhole bool, _ error) {
-	selected, err := r.selectMissing(ctx)
-	if err != nil {
-		return false, err
+// finish starts the selects of all selectors that wait for stamps, and then builds the table, unless that is done.
+func (r *summaryRead) finish(ctx context.Context) error {
+	for _, proceed := range r.afterStamps {
+		proceed()
 	}
+	r.afterStamps = nil
+	var selected [][]*dedup.Series
+	for _, set := range r.sets {
+		all, err := drain(set)
+		if err != nil {
+			return err
+		}
+		selected = append(selected, all)
+	}
+	if r.sets != nil {
+		r.sets = nil
+		r.build(ctx, selected)
+	}
+	return cmp.Or(ctx.Err(), r.Failure())
+}
+
+// build merges the cached rows and the selected series by their labels.
+func (r *summaryRead) build(ctx context.Context, selected [][]*dedup.Series) {
 	if !r.reusesSegments() {
 		r.ordinary = selected[0]
 	}
 	r.useSummaries()
 	r.table = summary.NewTable(r.grid, r.key.Summaries)
+	r.memory = r.account.Part()
 	sources := summarySources{cached: r.cached, reused: r.reused, selected: selected}
 	series := r.table.NewSeries()
-	var charged int64
 	for ls, ok := sources.first(); ok; ls, ok = sources.first() {
 		exists, isSupported := sources.take(ls, series)
-		if !isSupported {
-			return false, nil
+		if !isSupported && !r.reusesSegments() {
+			return
 		}
-		if exists {
+		if exists && isSupported {
 			r.table.Add(ls, series)
 		}
 		size := series.MaxBytes() + 2*r.table.Bytes() // a table is copied when it grows, and when it is trimmed
-		if ctx.Err() != nil || r.charge(size-charged) != nil {
-			return false, cmp.Or(ctx.Err(), r.Failure())
+		if !isSupported || ctx.Err() != nil || r.memory.Charge(size-r.memory.Charged()) != nil {
+			r.dropTable()
+			return
 		}
-		charged = size
 	}
-	return true, nil
+	r.update.finish(r.table)
 }
 
-// selectMissing returns the series of each period that the reused segments leave. The selects run concurrently.
-func (r *summaryRead) selectMissing(ctx context.Context) ([][]*dedup.Series, error) {
-	missing := r.grid.Missing(r.period, r.reused)
-	if r.ChargeSelects(len(missing)) != nil {
-		return nil, r.Failure()
+func (r *summaryRead) dropTable() {
+	r.table = nil
+	r.memory.Close()
+	r.update.discard()
+}
+
+// withSamples returns all series as the engine needs them.
+func (r *summaryRead) withSamples(ctx context.Context) ([]*dedup.Series, error) {
+	if !r.reusesSegments() {
+		return r.ordinary, nil
 	}
-	sets := make([]storage.SeriesSet, len(missing))
-	for i, p := range missing {
-		sets[i] = r.selectFrom(ctx, r.tenant, &peerpb.SelectRequest{Matchers: r.matchers, MinTime: p.From, MaxTime: p.To})
-		if set, ok := sets[i].(*replicaSet); ok && r.update != nil {
-			r.update.selects = append(r.update.selects, set.read)
-		}
-	}
-	selected := make([][]*dedup.Series, len(sets))
-	for i, set := range sets {
-		var err error
-		if selected[i], err = drain(set); err != nil {
-			return nil, err
-		}
-	}
-	return selected, cmp.Or(ctx.Err(), r.Failure())
+	return drain(r.selectFrom(ctx, r.tenant, &peerpb.SelectRequest{Matchers: r.matchers, MinTime: r.period.From, MaxTime: r.period.To}))
 }
 
 // summarySources merges the rows of a cached table with selected series. All are in label order.

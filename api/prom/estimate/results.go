@@ -52,7 +52,8 @@ func (r *results) has(m promql.Matrix) bool {
 // pass returns the result for the window that the engine evaluates.
 func (r *results) pass(window promql.Series, h *promql.EvalNodeHelper) promql.Vector {
 	last := window.Floats[len(window.Floats)-1]
-	if last.T != h.Ts-r.selector.Offset.Milliseconds() {
+	isFixed := r.selector.Timestamp != nil // all steps have the same window
+	if !isFixed && last.T != h.Ts-r.selector.Offset.Milliseconds() {
 		return h.Out
 	}
 	return append(h.Out, promql.Sample{F: last.F})

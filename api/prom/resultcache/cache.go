@@ -56,6 +56,7 @@ type Cache struct {
 	items  map[Key][]*list.Element // the newest is first
 	owners map[owner]*ownedItems
 	stats  Stats
+	puts   uint64
 }
 
 // Stats are the size of a cache, and the number of entries that it has evicted for space.
@@ -70,6 +71,8 @@ type item struct {
 	key   Key
 	entry *Entry
 	bytes int64
+	// put numbers the call of Put that added the item, and putBefore the call for the item that it replaced, or is 0.
+	put, putBefore uint64
 }
 
 // New returns an empty cache of at most the given number of bytes.
@@ -91,7 +94,7 @@ func (c *Cache) Get(key Key) (entries []*Entry) {
 }
 
 // HasSpaceFor reports whether the summaries that a placeholder stands for should be stored. They may displace the
-// entries of larger owners, and the entries of their own owner that no query has used since the placeholder's query.
+// entries of larger owners, and the entries of their own owner that no query has used while the selector was queried twice.
 // Otherwise rules that need more than the whole cache would evict each other's entries before any is used.
 func (c *Cache) HasSpaceFor(key Key, placeholder *Entry) bool {
 	c.mu.Lock()
@@ -101,12 +104,13 @@ func (c *Cache) HasSpaceFor(key Key, placeholder *Entry) bool {
 		return false
 	}
 	wanted := placeholder.Wanted
+	own := c.owners[key.owner()]
+	since := c.items[key][i].Value.(item).putBefore
 	var unused int64
-	for older := c.items[key][i].Next(); older != nil && unused < 2*wanted; older = older.Next() {
-		unused += older.Value.(item).bytes
+	for e := own.byAge.Back(); e.Value.(item).put < since && unused < 2*wanted; e = e.Prev() {
+		unused += e.Value.(item).bytes
 	}
 	space := c.limit - c.stats.Bytes + unused
-	own := c.owners[key.owner()]
 	for _, other := range c.owners {
 		if other != own {
 			space += max(other.bytes-(own.bytes-unused+wanted), 0)
@@ -130,7 +134,9 @@ func (c *Cache) Put(key Key, e *Entry) {
 	key.Expression = strings.Clone(key.Expression) // it may be a substring of a large request
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.removeFunc(key, e.replaces)
+	c.puts++
+	added := item{key: key, entry: e, bytes: bytes, put: c.puts}
+	added.putBefore = c.removeFunc(key, e.replaces)
 	if ranges := c.items[key]; len(ranges) == maxRanges {
 		c.remove(mostCovered(ranges, e))
 	}
@@ -138,7 +144,7 @@ func (c *Cache) Put(key Key, e *Entry) {
 		c.owners[key.owner()] = &ownedItems{}
 	}
 	own := c.owners[key.owner()]
-	c.items[key] = slices.Insert(c.items[key], 0, own.byAge.PushFront(item{key, e, bytes}))
+	c.items[key] = slices.Insert(c.items[key], 0, own.byAge.PushFront(added))
 	own.bytes += bytes
 	c.stats.Bytes += bytes
 	for c.stats.Bytes > c.limit {
@@ -179,13 +185,15 @@ func (c *Cache) DeleteReplaced(key Key, e *Entry) {
 	c.removeFunc(key, e.replaces)
 }
 
-// removeFunc requires c.mu to be held.
-func (c *Cache) removeFunc(key Key, matches func(*Entry) bool) {
+// removeFunc returns the largest item.put that it has removed, or 0. It requires c.mu to be held.
+func (c *Cache) removeFunc(key Key, matches func(*Entry) bool) (newest uint64) {
 	for _, found := range slices.Clone(c.items[key]) {
-		if matches(found.Value.(item).entry) {
+		if old := found.Value.(item); matches(old.entry) {
+			newest = max(newest, old.put)
 			c.remove(found)
 		}
 	}
+	return newest
 }
 
 // remove requires c.mu to be held.

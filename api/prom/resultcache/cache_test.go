@@ -2,6 +2,7 @@ package resultcache
 
 import (
 	"math"
+	"math/rand/v2"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -127,7 +128,7 @@ func querySummaries(c *Cache, tenant string, selector int, bytes int64) (isHit b
 
 // evaluateRules queries 100 selectors, each with a fortieth of the cache, and returns the number of hits.
 func evaluateRules(c *Cache, tenant string, first int) (hits int) {
-	for i := range 100 {
+	for _, i := range rand.New(rand.NewPCG(c.puts, 0)).Perm(100) { // the order varies, because groups run concurrently
 		if querySummaries(c, tenant, first+i, c.limit/40) {
 			hits++
 		}
@@ -144,8 +145,9 @@ func TestSummariesThatDoNotFitLeaveTheOthersCached(t *testing.T) {
 	}
 	require.Zero(t, c.Stats().Evictions)
 
-	evaluateRules(c, "a", 100)
-	evaluateRules(c, "a", 100)
+	for range 4 {
+		evaluateRules(c, "a", 100)
+	}
 	require.GreaterOrEqual(t, evaluateRules(c, "a", 100), 38, "new rules replace the deleted rules")
 
 	var a, b int

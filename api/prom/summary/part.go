@@ -34,9 +34,11 @@ func KindOf(function string) Kind {
 // maxResets limits the memory of a part. A series with more resets in one interval is hardly a counter.
 const maxResets = 64
 
-// part summarises the samples of one series in one interval. Only count and the fields of its kind are set.
+// part summarises the samples of one series in one interval. Only the first two fields and the fields of its kind
+// are set.
 type part struct {
-	count int
+	count  int  // without stale markers
+	exists bool // whether the interval has a sample or a stale marker
 
 	firstTime, lastTime int64
 	first, last         float64

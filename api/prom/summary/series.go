@@ -53,6 +53,7 @@ func (s *Series) Fold(it chunkenc.Iterator) bool {
 			}
 			p, end = &s.parts[interval], grid.end(interval)
 		}
+		p.exists = true
 		if !value.IsStaleNaN(v) && !p.add(kind, t, v) {
 			return false
 		}
@@ -61,7 +62,7 @@ func (s *Series) Fold(it chunkenc.Iterator) bool {
 }
 
 // Reuse adds the reused segments of a row of an older table with the same kind and width of segments. reused has one
-// element per segment of the new table. Reuse reports whether these segments have a sample.
+// element per segment of the new table. Reuse reports whether these segments have a sample or a stale marker.
 func (s *Series) Reuse(old *Table, row int, reused []bool) (found bool) {
 	grid := &s.table.grid
 	shift := int((old.grid.Segments.Start-grid.Segments.Start)/grid.Segments.Interval) - old.grid.Ends.Count

@@ -55,7 +55,7 @@ func (t *Table) Trim() {
 func (t *Table) Add(ls labels.Labels, s *Series) {
 	c := coder{kind: t.kind, data: t.data, time: t.grid.start(0)}
 	for i := range s.parts {
-		if p := &s.parts[i]; p.count > 0 {
+		if p := &s.parts[i]; p.exists {
 			c.write(i, p)
 			t.samples += int64(p.count)
 		}
@@ -74,7 +74,7 @@ func (t *Table) decoder(row int) *coder {
 	return &coder{kind: t.kind, data: t.data[begin:t.rows[row].end], time: t.grid.start(0)}
 }
 
-// coder writes or reads the parts of a row that have samples.
+// coder writes or reads the parts of a row that exist.
 type coder struct {
 	kind Kind
 	data []byte
@@ -89,6 +89,9 @@ func (c *coder) write(interval int, p *part) {
 	c.putInt(int64(interval - c.interval))
 	c.interval = interval
 	c.putInt(int64(p.count))
+	if p.count == 0 {
+		return
+	}
 	switch c.kind {
 	case counter:
 		c.putInt(p.firstTime - c.time)
@@ -114,7 +117,11 @@ func (c *coder) next() bool {
 }
 
 func (c *coder) read(p *part) {
+	p.exists = true
 	p.count = int(c.int())
+	if p.count == 0 {
+		return
+	}
 	switch c.kind {
 	case counter:
 		p.firstTime = c.time + c.int()
