@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -17,6 +18,7 @@ import (
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/usertext"
 	"github.com/muster-metrics/muster/cmd/muster/cli/export"
+	"github.com/muster-metrics/muster/cmd/muster/cli/jsonlines"
 	"github.com/muster-metrics/muster/ship/importer"
 	"github.com/muster-metrics/muster/ship/overlap"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
@@ -25,11 +27,12 @@ import (
 func bucketCommand(std stdio) *cli.Command {
 	return &cli.Command{Name: "bucket", Usage: "add blocks to the bucket, erase deleted series from it, and take it over after a recovery", Subcommands: []*cli.Command{{
 		Name:  "import",
-		Usage: "import blocks of Prometheus, Thanos, Cortex or Mimir into a tenant, and wait until they can be queried",
-		Description: "DIR is a directory of blocks, or one block, on this machine. It is not modified. All blocks are\n" +
+		Usage: "import blocks of Prometheus, Thanos, Cortex or Mimir, or an export of VictoriaMetrics, into a tenant, and wait until they can be queried",
+		Description: "SOURCE is a directory of blocks, one block, or a file with VictoriaMetrics' JSON lines, plain or\n" +
+			"gzipped; - reads the lines from stdin. It is not modified. All blocks are\n" +
 			"verified first, and compared with each other and with the tenant. Each is then rewritten in TMPDIR\n" +
 			"and uploaded through the node. Repeating the command imports only the blocks that are missing.",
-		ArgsUsage: "DIR",
+		ArgsUsage: "SOURCE",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "tenant", Aliases: []string{"t"}, Usage: "tenant that receives the samples; with --split, those of series without the label"},
 			&cli.StringSliceFlag{Name: "match", Usage: "import only the series that match this selector, with their added labels; repeat the flag for each further selector"},
@@ -43,7 +46,8 @@ func bucketCommand(std stdio) *cli.Command {
 			&cli.DurationFlag{Name: "timeout", Usage: "how long to wait for the Store Gateways", DefaultText: "no limit"},
 		},
 		Action: func(c *cli.Context) error {
-			return (&importRun{c: c, std: std, Tenant: c.String("tenant"), DryRun: c.Bool("dry-run")}).run(c.Args().First())
+			im := &importRun{c: c, std: std, Tenant: c.String("tenant"), DryRun: c.Bool("dry-run")}
+			return explainFullDisk(im.run(c.Args().First()))
 		},
 	}, bucketImportsCommand(std), bucketUndoImportCommand(std), bucketEraseCommand(std), bucketTakeOverCommand(std), bucketLossesCommand(std), bucketWithdrawLossCommand(std)}}
 }
@@ -75,12 +79,14 @@ type importRun struct {
 	// LeftOut counts the samples for whose times the other server of a pair is used.
 	LeftOut    uint64         `json:"left_out_samples"`
 	Comparison overlap.Report `json:"comparison"`
+	// Source is nil unless the import reads JSON lines.
+	Source *jsonlines.Counts `json:"source,omitempty"`
 	importRecord
 }
 
 func (im *importRun) path() string { return "/api/v1/imports/" + url.PathEscape(im.Tenant) }
 
-func (im *importRun) run(dir string) error {
+func (im *importRun) run(source string) error {
 	if im.Tenant == "" {
 		return usageError(errors.New("muster bucket import needs --tenant"))
 	}
@@ -104,6 +110,17 @@ func (im *importRun) run(dir string) error {
 	if err := im.list(); err != nil {
 		return err
 	}
+	dir := source
+	if isLines(source) {
+		dir, err = os.MkdirTemp("", "muster-import-")
+		if err != nil {
+			return err
+		}
+		defer os.RemoveAll(dir)
+		if err := im.convert(source, dir); err != nil {
+			return err
+		}
+	}
 	if gap := export.Shortfall(dir); gap != "" {
 		im.warn(gap)
 	}
@@ -114,7 +131,7 @@ func (im *importRun) run(dir string) error {
 	if err != nil {
 		return err
 	}
-	runs, err := im.plan(dir, blocks)
+	runs, err := im.plan(sourceName(source), blocks)
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/cmd/muster/cli/jsonlines"
 	"github.com/muster-metrics/muster/ship/importer"
 	"github.com/muster-metrics/muster/ship/shell"
 )
@@ -178,6 +179,7 @@ type splitImport struct {
 	// Skipped has the blocks that were skipped for all tenants.
 	Skipped map[string]string `json:"skipped"`
 	Tenants []*importRun      `json:"tenants"`
+	Source  *jsonlines.Counts `json:"source,omitempty"`
 }
 
 func (im *importRun) printSplit(runs []*importRun) error {
@@ -185,7 +187,7 @@ func (im *importRun) printSplit(runs []*importRun) error {
 		one.reportDeletions()
 	}
 	if wantsJSON(im.c) {
-		return im.std.json(splitImport{DryRun: im.DryRun, Skipped: im.Skipped, Tenants: runs})
+		return im.std.json(splitImport{DryRun: im.DryRun, Skipped: im.Skipped, Tenants: runs, Source: im.Source})
 	}
 	for _, one := range runs {
 		one.printText()

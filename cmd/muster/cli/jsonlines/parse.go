@@ -1,0 +1,147 @@
+package jsonlines
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"strconv"
+	"unicode/utf8"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/value"
+)
+
+const (
+	// maxMetricBytes limits the JSON text of a series' labels.
+	maxMetricBytes = 1 << 20
+	// maxTimestampMs is the end of the year 9999. Microseconds and nanoseconds of today are larger.
+	maxTimestampMs = 253_402_300_799_999
+)
+
+const wantExport = "want blocks, or the JSON lines of VictoriaMetrics' /api/v1/export"
+
+type sample struct {
+	t int64
+	v float64
+}
+
+// field is like json.RawMessage, but points into the line that json.Unmarshal parses, so a long line is not copied.
+type field []byte
+
+func (f *field) UnmarshalJSON(text []byte) error {
+	*f = text
+	return nil
+}
+
+// A row is a parsed line. It is valid as long as the line.
+type row struct {
+	labels labels.Labels
+	// values and timestamps hold the unread elements of two JSON arrays, separated by commas.
+	values, timestamps []byte
+}
+
+// checkFormat names the format of a line that does not begin like a series.
+func checkFormat(line []byte) error {
+	switch {
+	case string(line) == "{":
+		return errors.New("the JSON is indented; put each series on one line, for example with `jq -c`")
+	case bytes.IndexByte(line, 0) >= 0:
+		return errors.New("it is binary data, such as an archive or the native export; " + wantExport)
+	case bytes.HasPrefix(line, []byte("{")):
+		return nil
+	case bytes.HasPrefix(line, []byte("[")):
+		return errors.New("it is a JSON array; put each series on one line, for example with `jq -c '.[]'`")
+	}
+	return fmt.Errorf("%.60q is not a JSON object, but perhaps CSV or an error page; %s", line, wantExport)
+}
+
+func parseRow(line []byte) (row, error) {
+	if err := checkFormat(line); err != nil {
+		return row{}, err
+	}
+	var fields struct {
+		Metric     field `json:"metric"`
+		Values     field `json:"values"`
+		Timestamps field `json:"timestamps"`
+	}
+	if err := json.Unmarshal(line, &fields); err != nil {
+		return row{}, fmt.Errorf("it is cut off or is not valid JSON: %w", err)
+	}
+	values, hasValues := elements(fields.Values)
+	timestamps, hasTimestamps := elements(fields.Timestamps)
+	if fields.Metric == nil || !hasValues || !hasTimestamps {
+		return row{}, fmt.Errorf("%.60q lacks the object metric, or the arrays values and timestamps; %s", line, wantExport)
+	}
+	ls, err := parseMetric(fields.Metric)
+	return row{ls, values, timestamps}, err
+}
+
+// elements returns the text between the brackets of a valid JSON value, and reports whether it is an array.
+func elements(f field) ([]byte, bool) {
+	if !bytes.HasPrefix(f, []byte("[")) {
+		return nil, false
+	}
+	return bytes.TrimSpace(f[1 : len(f)-1]), true
+}
+
+func parseMetric(text []byte) (labels.Labels, error) {
+	none := labels.EmptyLabels()
+	if len(text) > maxMetricBytes {
+		return none, fmt.Errorf("its labels are longer than %d MiB", maxMetricBytes>>20)
+	}
+	if !utf8.Valid(text) { // json.Unmarshal would replace the bytes
+		return none, fmt.Errorf("the labels %.200q are not UTF-8; save the file as UTF-8, or exclude the series from the export", text)
+	}
+	var pairs map[string]string
+	if json.Unmarshal(text, &pairs) != nil {
+		return none, fmt.Errorf("metric is %.60q: want an object whose values are strings", text)
+	}
+	ls := labels.FromMap(pairs).WithoutEmpty()
+	if ls.IsEmpty() || pairs[""] != "" {
+		return none, errors.New("metric has no labels, or a label without a name")
+	}
+	return ls, nil
+}
+
+func (r *row) hasMore() bool { return len(r.values)+len(r.timestamps) > 0 }
+
+// next returns the next sample.
+func (r *row) next() (s sample, err error) {
+	if len(r.values) == 0 || len(r.timestamps) == 0 {
+		return s, errors.New("values and timestamps differ in length")
+	}
+	text := cutElement(&r.timestamps)
+	s.t, err = strconv.ParseInt(string(text), 10, 64)
+	if err != nil || s.t < 0 || s.t > maxTimestampMs {
+		return s, fmt.Errorf("timestamp %.40q: want whole milliseconds since 1970, up to the year 9999", text)
+	}
+	s.v, err = parseValue(cutElement(&r.values))
+	return s, err
+}
+
+// cutElement removes the first element of a list. It splits an element that contains a comma, but no such piece is valid.
+func cutElement(list *[]byte) []byte {
+	first, rest, _ := bytes.Cut(*list, []byte(","))
+	*list = rest
+	return bytes.TrimSpace(first)
+}
+
+func parseValue(text []byte) (float64, error) {
+	switch string(text) {
+	case "null":
+		return math.Float64frombits(value.StaleNaN), nil
+	case `"NaN"`:
+		return math.Float64frombits(value.NormalNaN), nil
+	case `"Infinity"`:
+		return math.Inf(1), nil
+	case `"-Infinity"`:
+		return math.Inf(-1), nil
+	}
+	v, err := strconv.ParseFloat(string(text), 64)
+	if err != nil {
+		return 0, fmt.Errorf(`value %#.40q: want a 64-bit number, null, "Infinity", "-Infinity" or "NaN"`, text)
+	}
+	return v, nil
+}
