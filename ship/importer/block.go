@@ -61,6 +61,7 @@ type ImportBlock struct {
 	share       *share               // set by Selection.Add
 	seriesKey   string               // "" for all series
 	splitKey    string               // "" if no series loses its split label
+	rulesKey    string               // "" without relabel rules
 	deletedKey  string               // "" without tombstones
 }
 
@@ -119,7 +120,7 @@ func tombstonesKey(dir string) string {
 
 // key identifies the block, or with a suffix one of its parts.
 func (b ImportBlock) key(suffix string) string {
-	part := b.splitKey + cmp.Or(b.seriesKey, b.Options.Series) + b.rangeKey + b.Options.Times + b.deletedKey
+	part := b.splitKey + cmp.Or(b.seriesKey, b.Options.Series) + b.rangeKey + b.Options.Times + b.deletedKey + b.rulesKey
 	sum := sha256.Sum256(fmt.Appendf(nil, "%s %q %d %s %q%s", b.target.Cluster, b.target.Tenant, b.target.Incarnation, b.ULID, b.Added.Map(), part+suffix))
 	return hex.EncodeToString(sum[:layout.ImportKeyBytes])
 }
@@ -264,7 +265,7 @@ func (b ImportBlock) rewrite(ctx context.Context, dir string) ([]merge.Part, err
 func (b ImportBlock) relabel(ctx context.Context, block *blockdir.Reader) storage.ChunkSeriesSet {
 	names, write := exported.NamesOf(b.target.Source().Labels), b.writtenLabels()
 	from := model.MetricNameLabel + "\x00" // buffer one metric at a time
-	if b.unsorted || names.Least(exported.NamesOf(b.Added)...) < from || (b.splitKey != "" && b.RemovedLabel() < from) {
+	if b.unsorted || b.HasRules() || names.Least(exported.NamesOf(b.Added)...) < from || (b.splitKey != "" && b.RemovedLabel() < from) {
 		from = ""
 	}
 	rename := names.Rename

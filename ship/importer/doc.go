@@ -9,7 +9,7 @@
 //   - the client's checks of a block's series, and its labels: labels.go (ImportBlock.Verify, checkEach)
 //   - the node's checks of a stream, and the upload: importer.go (Importer.Receive)
 //   - finding blocks, their keys, rewriting and sending: block.go
-//   - choosing series and their tenants: select.go; choosing times: range.go
+//   - choosing series and their tenants: select.go; choosing times: range.go; relabelling: rules.go
 //   - importing again the samples that a deletion has removed: losses.go
 //   - listing and undoing imports: undo.go
 //

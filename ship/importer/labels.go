@@ -64,7 +64,7 @@ func (b ImportBlock) SourceTenant() string {
 	return cmp.Or(b.Thanos.Labels[b.target.Labels.Tenant], b.Thanos.Labels[CortexTenantLabel])
 }
 
-// MayChange reports whether Shown may add or rename a label.
+// MayChange reports whether ShownWithoutRules may add or rename a label.
 func (b ImportBlock) MayChange(name string) bool {
 	return b.Added.Has(name) || exported.Names{b.target.Labels.Tenant, b.target.Labels.Replica}.Involves(name)
 }
@@ -78,6 +78,14 @@ func (b ImportBlock) Shown() func(labels.Labels) labels.Labels {
 // writtenLabels is like Shown, but its function returns a builder that is valid until the next call.
 func (b ImportBlock) writtenLabels() func(labels.Labels) *labels.Builder {
 	write := b.sentLabels()
+	if b.HasRules() {
+		return func(ls labels.Labels) *labels.Builder {
+			builder := write(ls)
+			after, _ := b.share.of.applyRules(builder) // Selection.Add has reported the errors of the selected series
+			builder.Reset(after)
+			return builder
+		}
+	}
 	removed := b.RemovedLabel()
 	if removed == "" {
 		return write
@@ -85,7 +93,7 @@ func (b ImportBlock) writtenLabels() func(labels.Labels) *labels.Builder {
 	return func(ls labels.Labels) *labels.Builder { return write(ls).Del(removed) }
 }
 
-// sentLabels is like writtenLabels, but keeps a series' own split label.
+// sentLabels is like writtenLabels, but keeps a series' own split label, and applies no rules.
 func (b ImportBlock) sentLabels() func(labels.Labels) *labels.Builder {
 	names, builder := exported.NamesOf(b.target.Source().Labels), labels.NewBuilder(labels.EmptyLabels())
 	form := exported.Plain

@@ -40,6 +40,8 @@ type Selection struct {
 	Keep bool
 	// Home is the tenant of all other series.
 	Home string
+	// Rules may be nil. A series that they drop is not selected.
+	Rules *Rules
 
 	// Blocks holds each tenant's shares of the blocks that were added.
 	Blocks map[string][]ImportBlock
@@ -102,6 +104,7 @@ func (s *Selection) divide(ctx context.Context, b *ImportBlock, external string)
 	shares = map[string]*share{}
 	write := b.sentLabels()
 	var total uint64
+	var rulesErr error
 	err := b.checkEach(ctx, func(ls labels.Labels, metas []chunks.Meta) {
 		var samples uint64
 		for _, m := range metas {
@@ -110,7 +113,8 @@ func (s *Selection) divide(ctx context.Context, b *ImportBlock, external string)
 		series++
 		total += samples
 		sent := write(ls)
-		tenant := s.tenantOf(sent, external)
+		tenant, err := s.tenantOf(sent, external)
+		rulesErr = cmp.Or(rulesErr, err)
 		if tenant == "" || len(shares) > maxImportTenants {
 			return
 		}
@@ -130,8 +134,8 @@ func (s *Selection) divide(ctx context.Context, b *ImportBlock, external string)
 		}
 	})
 	switch {
-	case err != nil:
-		return nil, 0, err
+	case err != nil || rulesErr != nil:
+		return nil, 0, cmp.Or(err, rulesErr)
 	case len(shares) > maxImportTenants:
 		return nil, 0, ErrTooManyTenants
 	case total < b.Stats.NumSamples && b.Stats.NumTombstones == 0:
@@ -149,21 +153,29 @@ func (h *share) noteImported(sent *labels.Builder) {
 		}
 	}
 	value := sent.Get(h.of.Label)
+	if value != "" && h.of.Rules != nil {
+		after, _ := h.of.applyRules(sent) // tenantOf has succeeded
+		value = after.Get(h.of.Label)
+	}
 	if !h.of.Split && value != "" && len(h.kept) < maxKeptValues && !slices.Contains(h.kept, value) {
 		h.kept = append(h.kept, strings.Clone(value))
 	}
 }
 
 // tenantOf returns the tenant of a series, or "" if the series is not selected.
-func (s *Selection) tenantOf(sent *labels.Builder, external string) string {
+func (s *Selection) tenantOf(sent *labels.Builder, external string) (string, error) {
 	matches := func(selector []*labels.Matcher) bool { return s.matches(selector, sent, external) }
-	switch {
-	case len(s.Match) > 0 && !slices.ContainsFunc(s.Match, matches):
-		return ""
-	case s.Split:
-		return cmp.Or(sent.Get(s.Label), external, s.Home)
+	if len(s.Match) > 0 && !slices.ContainsFunc(s.Match, matches) {
+		return "", nil
 	}
-	return s.Home
+	isKept, err := s.isKept(sent)
+	switch {
+	case !isKept:
+		return "", err
+	case s.Split:
+		return cmp.Or(sent.Get(s.Label), external, s.Home), nil
+	}
+	return s.Home, nil
 }
 
 func (s *Selection) matches(selector []*labels.Matcher, sent *labels.Builder, external string) bool {
@@ -190,6 +202,9 @@ func (b ImportBlock) withShare(h *share, allSeries uint64) ImportBlock {
 	}
 	if h.labelled > 0 && !h.of.Keep {
 		b.splitKey = " without " + h.of.Label
+	}
+	if h.of.Rules != nil {
+		b.rulesKey = fmt.Sprintf(" relabel %q", h.of.Rules.Text)
 	}
 	return b
 }
@@ -260,7 +275,8 @@ type selectedSeries struct {
 
 func (s selectedSeries) Next() bool {
 	for s.ChunkSeriesSet.Next() {
-		if s.share.of.tenantOf(s.write(s.At().Labels()), s.share.external) == s.share.tenant {
+		tenant, _ := s.share.of.tenantOf(s.write(s.At().Labels()), s.share.external) // Selection.Add has reported the errors
+		if tenant == s.share.tenant {
 			return true
 		}
 	}

@@ -40,12 +40,18 @@ func LargestFirst(blocks []importer.ImportBlock) (order []*importer.ImportBlock)
 // Add verifies a block, and compares it with the tenant and with the earlier blocks. Only the verification can fail.
 func (c *Check) Add(ctx context.Context, b *importer.ImportBlock) error {
 	s := newSurvey(b.Stats.NumSeries)
-	err := b.Verify(ctx, s.add)
+	rules := newRuleSurvey(b)
+	err := b.Verify(ctx, func(ls labels.Labels) {
+		s.add(ls)
+		if b.HasRules() {
+			rules.add(ls)
+		}
+	})
 	if err != nil {
 		return err
 	}
 	delete(s.names, b.RemovedLabel())
-	one := &comparison{Check: c, block: b, survey: s, doubles: map[string]*double{}}
+	one := &comparison{Check: c, block: b, survey: s, rules: rules, doubles: map[string]*double{}}
 	err = one.run(ctx)
 	if err != nil {
 		c.report.NotCompared = "block " + b.Dir + " was not compared: " + err.Error()
@@ -59,6 +65,7 @@ type comparison struct {
 	*Check
 	block   *importer.ImportBlock
 	survey  *survey
+	rules   *ruleSurvey
 	probes  int
 	doubles map[string]*double
 }
@@ -67,6 +74,8 @@ type comparison struct {
 type probe struct {
 	labels  labels.Labels
 	samples samples
+	old     labels.Labels // before the relabel rules
+	remains bool          // whether the tenant has the old labels
 }
 
 // A match is a series that has a probe's labels, apart from external ones, and samples at the same times.
@@ -94,7 +103,7 @@ func (c *comparison) others() (found []*importer.ImportBlock) {
 
 func (c *comparison) run(ctx context.Context) error {
 	others, tenant := c.others(), newTenantSource(ctx, c.Tenant, c.block.Times())
-	if len(others)+len(tenant.metrics)+len(c.addedAndStored()) == 0 && !c.block.MayMerge() {
+	if len(others)+len(tenant.metrics)+len(c.addedAndStored())+c.rules.merging.series == 0 && !c.block.MayMerge() {
 		return nil
 	}
 	blocks, err := open(append(others, c.block)...)
@@ -102,7 +111,7 @@ func (c *comparison) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	selection := c.survey.selection()
+	selection := c.rules.extend(c.survey.selection())
 	c.report.Series += c.survey.series
 	c.report.Compared += len(selection)
 	c.report.Sampled = c.report.Sampled || len(selection) < c.survey.series
@@ -115,6 +124,7 @@ func (c *comparison) run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		tenant.giveUpAfter(inHalves(probes, func(some []*probe) error { return c.findRemaining(ctx, some, tenant) }))
 		tenant.giveUpAfter(inHalves(probes, func(some []*probe) error { return c.compare(ctx, some, tenant, nil) }))
 	}
 	c.reportDoubles()
@@ -136,7 +146,7 @@ func (c *comparison) load(ctx context.Context, from source, stored []labels.Labe
 	show := c.block.Shown()
 	for _, ls := range stored {
 		c.probes++
-		probes = append(probes, &probe{labels: show(ls)})
+		probes = append(probes, &probe{labels: show(ls), old: c.rules.before(ls)})
 	}
 	return probes, from.read(ctx, c.selectors(probes), c.block.Times(), func(i int, ls labels.Labels, metas []chunks.Meta) error {
 		p := probes[i]
@@ -190,6 +200,9 @@ func (c *comparison) compare(ctx context.Context, probes []*probe, with source, 
 		for _, m := range same[i] {
 			c.judgeSame(p, m)
 			similar[i] = nil // the import adds no series
+		}
+		if p.remains {
+			continue // the finding explains the similar series
 		}
 		for _, m := range similar[i] {
 			c.addDouble(p, m)

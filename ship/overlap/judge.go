@@ -50,6 +50,9 @@ func (c *comparison) judgeWithin(p *probe, m match) {
 	if len(names) > 0 {
 		c.count(p, Merged, m, "some series already have an added label: omit it with "+labelFlags(names, labels.EmptyLabels()))
 	}
+	if c.block.HasRules() {
+		c.count(p, Merged, m, mergedByRulesAdvice)
+	}
 	if c.block.MayMerge() {
 		name := c.block.RemovedLabel()
 		c.count(p, Merged, m, "series with and without the label "+name+" go to this tenant: import only the former with --match "+shell.Word("{"+name+`!=""}`))
@@ -71,6 +74,8 @@ func (c *comparison) judgeSame(p *probe, m match) {
 		c.count(p, Merged, m, "import one tenant at a time, with --source-tenant "+shell.Word(c.block.SourceTenant()))
 	case len(distinct) > 0 && (!m.isCopy() || !m.varies && slices.ContainsFunc(distinct, isPlace)):
 		c.count(p, Merged, m, "keep the blocks' external labels: remove "+labelFlags(distinct, c.block.Added))
+	case m.block != nil && len(lost) == 0 && p.isRelabelled() && !m.isCopy():
+		c.count(p, Merged, m, mergedByRulesAdvice)
 	case m.conflicting > 0:
 		c.count(p, Conflict, m, c.pairAdvice(p, m, false))
 	case m.between > 0:

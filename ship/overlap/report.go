@@ -20,6 +20,7 @@ const (
 	Merged      Kind = "merged"
 	Interleaved Kind = "interleaved"
 	Conflict    Kind = "conflict"
+	Remaining   Kind = "remaining"
 )
 
 var effects = map[Kind]string{
@@ -27,6 +28,7 @@ var effects = map[Kind]string{
 	Merged:      "would be merged with different series that overlap them in %s",
 	Interleaved: "would be interleaved with overlapping samples at other timestamps in %s",
 	Conflict:    "would conflict with other values at the same timestamps in %s",
+	Remaining:   "would remain in %s under their old labels, beside the relabelled series",
 }
 
 const (

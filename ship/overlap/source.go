@@ -63,6 +63,7 @@ type openBlock struct {
 	index      promtsdb.IndexReader
 	chunks     promtsdb.ChunkReader
 	tombstones tombstones.Reader
+	relabelled *index.MemPostings // set by indexRelabelled
 }
 
 type openBlocks []*openBlock
@@ -130,6 +131,9 @@ func (b *openBlock) read(ctx context.Context, selectors []selector, within span,
 
 // postings returns the series that may match.
 func (b *openBlock) postings(ctx context.Context, s selector) (index.Postings, error) {
+	if b.HasRules() {
+		return b.relabelledPostings(ctx, s)
+	}
 	var lists []index.Postings
 	for name, values := range s {
 		if b.MayChange(name) {

@@ -29,15 +29,16 @@ func bucketCommand(std stdio) *cli.Command {
 		Name:  "import",
 		Usage: "import blocks of Prometheus, Thanos, Cortex or Mimir, or an export of VictoriaMetrics, into a tenant, and wait until they can be queried",
 		Description: "SOURCE is a directory of blocks, one block, or a file with VictoriaMetrics' JSON lines, plain or\n" +
-			"gzipped; - reads the lines from stdin. It is not modified. All blocks are\n" +
-			"verified first, and compared with each other and with the tenant. Each is then rewritten in TMPDIR\n" +
-			"and uploaded through the node. Repeating the command imports only the blocks that are missing.",
+			"gzipped; - reads the lines from stdin. It is not modified. All blocks are verified first, and\n" +
+			"compared with each other and with the tenant. Each is then rewritten in TMPDIR and uploaded\n" +
+			"through the node. Repeating the command imports only the blocks that are missing.",
 		ArgsUsage: "SOURCE",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "tenant", Aliases: []string{"t"}, Usage: "tenant that receives the samples; with --split, those of series without the label"},
 			&cli.StringSliceFlag{Name: "match", Usage: "import only the series that match this selector, with their added labels; repeat the flag for each further selector"},
 			&cli.BoolFlag{Name: "split", Usage: "import each series into the tenant in its split_tenant_label, and remove that label unless keep_split_label is set, as writes do"},
 			&cli.StringSliceFlag{Name: "label", KeepSpace: true, Usage: "add NAME=VALUE to series without that label, like external_labels; NAME= omits a block's external label"},
+			&cli.StringFlag{Name: "relabel", Usage: "apply the relabel rules in this file, after --label, --match and --split; - reads stdin"},
 			&cli.StringFlag{Name: "source-tenant", Usage: "import only the blocks whose external tenant label has this value"},
 			&cli.StringFlag{Name: "start", Usage: "time of the first sample to import: " + usertext.TimeForms, DefaultText: "the oldest sample"},
 			&cli.StringFlag{Name: "end", Usage: "time of the last sample to import", DefaultText: "the end of tomorrow in UTC"},
@@ -100,6 +101,10 @@ func (im *importRun) run(source string) error {
 	}
 	im.selection = importer.Selection{Home: im.Tenant, Split: im.c.Bool("split")}
 	im.selection.Match, err = importSelectors(im.c)
+	if err != nil {
+		return err
+	}
+	im.selection.Rules, err = importRules(im.c)
 	if err != nil {
 		return err
 	}

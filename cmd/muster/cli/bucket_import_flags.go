@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -13,6 +15,10 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/usertext"
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/cmd/muster/cli/fields"
+	"github.com/muster-metrics/muster/ingest/relabel"
+	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship/importer"
 )
 
@@ -96,4 +102,33 @@ func importSelectors(c *cli.Context) (all [][]*labels.Matcher, _ error) {
 		all = append(all, selector)
 	}
 	return all, nil
+}
+
+// importRules parses --relabel. It returns nil if there are no rules.
+func importRules(c *cli.Context) (*importer.Rules, error) {
+	name := c.String("relabel")
+	if !c.IsSet("relabel") {
+		return nil, nil
+	}
+	if name == "-" && c.Args().First() == "-" {
+		return nil, usageError(errors.New("--relabel and the export cannot both be read from standard input"))
+	}
+	text, err := readListFile(c, name, fields.NormalizeRelabel)
+	if err != nil {
+		return nil, err
+	}
+	var list []*clusterpb.RelabelRule
+	if err := json.Unmarshal(text, &list); err != nil || len(list) == 0 {
+		return nil, err
+	}
+	compiled, err := state.CompileRelabel(list)
+	if err != nil {
+		return nil, usageError(fmt.Errorf("%s: %w", name, err))
+	}
+	trial := relabel.Trial{Rules: compiled}
+	apply := func(ls labels.Labels) (labels.Labels, error) {
+		after, _, err := trial.Run(context.WithoutCancel(c.Context), ls) // every pass over a block must get the same result
+		return after, err
+	}
+	return &importer.Rules{Text: string(text), Apply: apply}, nil
 }

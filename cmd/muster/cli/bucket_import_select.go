@@ -23,7 +23,7 @@ func (im *importRun) plan(dir string, all []importer.ImportBlock) ([]*importRun,
 	if s.Split && s.Label == "" {
 		return nil, &failure{Code: exitUsage, Text: "--split needs the setting split_tenant_label, which is empty", Next: "run `muster settings set split_tenant_label=NAME`, which also applies to writes, or select series with --match"}
 	}
-	selects := s.Split || len(s.Match) > 0
+	selects := s.Split || len(s.Match) > 0 || s.Rules != nil
 	listing := im.listing
 	if selects {
 		listing.Present = nil // depends on the selected series
@@ -43,7 +43,11 @@ func (im *importRun) plan(dir string, all []importer.ImportBlock) ([]*importRun,
 		return nil, err
 	}
 	if selects && len(s.Blocks) == 0 {
-		return nil, &failure{Code: exitFailed, Text: "nothing was imported: no series in " + dir + " is selected", Next: "check --match, --start and --end; a selector sees Prometheus' external labels only if --label adds them"}
+		next := "check --match, --start and --end; a selector sees Prometheus' external labels only if --label adds them"
+		if s.Rules != nil {
+			next += "; check that --relabel does not drop all series"
+		}
+		return nil, &failure{Code: exitFailed, Text: "nothing was imported: no series in " + dir + " is selected", Next: next}
 	}
 	for i, text := range matchFlags(im.c) {
 		if !s.Matched[i] {
@@ -74,6 +78,9 @@ func (im *importRun) selectSeries(blocks []importer.ImportBlock) error {
 		}
 		return err
 	})
+	if errors.Is(err, importer.ErrRules) {
+		return &failure{Code: exitFailed, Text: "nothing was imported: " + errors.Unwrap(err).Error(), Next: "change the rules, or leave the series out with --match"}
+	}
 	if errors.Is(err, importer.ErrTooManyTenants) {
 		return &failure{Code: exitFailed, Text: fmt.Sprintf("nothing was imported: %v in the label %s", importer.ErrTooManyTenants, im.selection.Label), Next: "import fewer tenants at a time, with --match"}
 	}

@@ -208,6 +208,7 @@ func (m manual) use(page, language, text string) {
 	case begins("- action: keep"): // this example is tested by TestThanosAsTheManualRunsIt
 	case page == keepYearsPage: // this page is tested by TestKeepingWhatMattersAsTheManualSays
 	case begins("# shop.yml"): // this example is tested by TestMovingRulesAsTheManualSays
+	case begins("# rename.yml"): // this example is tested by TestRenamingAMetricAsTheManualSays
 	case begins("curl "):
 		if !testkit.Integration { // only integration tests may run external programs such as curl
 			return
