@@ -13,8 +13,12 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// maxLineBytes fits about five million samples, or two years of a series that is scraped every 15 seconds.
-const maxLineBytes = 128 << 20
+const (
+	// maxLineBytes fits about five million samples, or two years of a series that is scraped every 15 seconds.
+	maxLineBytes = 128 << 20
+	// longLineBytes is the length above which the buffer grows to maxLineBytes at once, because copies raise the peak memory.
+	longLineBytes = 4 << 20
+)
 
 var errLongLine = fmt.Errorf("it is longer than %d MiB; export with max_rows_per_line=10000", maxLineBytes>>20)
 
@@ -60,8 +64,8 @@ func (r *lineReader) next() ([]byte, error) {
 		if size > maxLineBytes {
 			return nil, cmp.Or(checkFormat(bytes.TrimSpace(r.line)), errLongLine)
 		}
-		if size > cap(r.line) { // append grows in smaller steps, which leave more garbage
-			r.line = append(make([]byte, 0, min(4*size, maxLineBytes)), r.line...)
+		if size > cap(r.line) && size > longLineBytes {
+			r.line = append(make([]byte, 0, maxLineBytes), r.line...)
 		}
 		r.line = append(r.line, piece...)
 		switch {
