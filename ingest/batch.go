@@ -12,6 +12,7 @@ import (
 	"github.com/muster-metrics/muster/ingest/gate"
 	"github.com/muster-metrics/muster/ingest/ha"
 	"github.com/muster-metrics/muster/ingest/pool"
+	"github.com/muster-metrics/muster/ingest/promtext"
 	"github.com/muster-metrics/muster/ingest/quorum"
 	"github.com/muster-metrics/muster/ingest/view"
 	"github.com/muster-metrics/muster/ingest/wire"
@@ -90,6 +91,12 @@ func (i *Ingester) decodeBatch(r *http.Request, tenant string, v *view.View, t v
 	defer incoming.Release()
 	defer body.Release()
 	q.Bytes = len(body.B)
+	if m.text != nil {
+		m.text.Now = v.Now(i.cfg.Now()).UnixMilli()
+		if m.compression == admit.Unnamed { // curl sends a compressed file without a Content-Encoding
+			m.compression = admit.DetectCompression(body.B)
+		}
+	}
 	plain, memory, err := i.admission.Decode(r.Context(), tenant, m.compression, m.protocol.frames, body)
 	if err != nil {
 		return nil, err
@@ -99,12 +106,15 @@ func (i *Ingester) decodeBatch(r *http.Request, tenant string, v *view.View, t v
 		if m.otlp != nil {
 			return m.otlp.lay(r.Context(), plain.B, t, lim, b)
 		}
+		if m.text != nil {
+			return promtext.Lay(plain.B, *m.text, lim, b)
+		}
 		return m.protocol.walk(plain.B, lim, b)
 	})
-	if err != nil {
+	if err != nil && m.text == nil {
 		return nil, admit.NotDecoded(plain.B, m.otlp != nil && m.otlp.json(), err)
 	}
-	return b, nil
+	return b, err
 }
 
 // layoutSlack is the number of bytes by which the encoded series of a request may exceed their

@@ -8,6 +8,7 @@ import (
 
 	"github.com/muster-metrics/muster/ingest/account"
 	"github.com/muster-metrics/muster/ingest/admit"
+	"github.com/muster-metrics/muster/ingest/promtext"
 	"github.com/muster-metrics/muster/ingest/wire"
 )
 
@@ -15,7 +16,8 @@ import (
 type bodyFormat struct {
 	protocol    protocol
 	compression admit.Compression
-	otlp        *otlpRequest // nil unless this is an OTLP request
+	otlp        *otlpRequest      // nil unless this is an OTLP request
+	text        *promtext.Options // nil unless the protocol is textFormat
 	// victoria is true for vmagent and other senders that use the VictoriaMetrics
 	// protocol. They retry a request until the status is 2xx, 400, 409 or 415.
 	victoria bool
@@ -40,17 +42,18 @@ func (m bodyFormat) final(status int) int {
 	return status
 }
 
-// protocol identifies the type of protobuf message in a decompressed request body.
+// protocol identifies the format of a decompressed request body.
 type protocol uint8
 
 const (
 	remoteWrite1 protocol = iota // prometheus.WriteRequest
 	remoteWrite2                 // io.prometheus.write.v2.Request
 	otlpMetrics                  // opentelemetry.proto.collector.metrics.v1.ExportMetricsServiceRequest
+	textFormat                   // Prometheus' text format or OpenMetrics
 )
 
 func (f protocol) String() string {
-	return [...]string{"remote write 1.0", "remote write 2.0", "OTLP"}[f]
+	return [...]string{"remote write 1.0", "remote write 2.0", "OTLP", "text"}[f]
 }
 
 var protocols = map[string]protocol{
@@ -91,7 +94,7 @@ func bodyFormatOf(h http.Header) (bodyFormat, error) {
 // missing. Remote write 1.0 senders get them only with a 4xx status, where Prometheus would
 // otherwise count the whole request as failed.
 func (f protocol) setWrittenHeaders(h http.Header, status int, r *account.Result) {
-	if f == otlpMetrics || f == remoteWrite1 && status/100 != 4 {
+	if f == otlpMetrics || f == textFormat || f == remoteWrite1 && status/100 != 4 {
 		return
 	}
 	if r == nil {
@@ -112,7 +115,8 @@ func (f protocol) walk(body []byte, lim wire.Limits, b *wire.Batch) error {
 
 // frames estimates the size of a body's series once they are encoded for the replicas. In remote
 // write 1.0 each series already carries its labels, so the size barely changes. In 2.0 labels are
-// references, and in OTLP a histogram is a single data point, so both grow several times.
+// references, and in OTLP a histogram is a single data point, so both grow several times. So do
+// the short lines of the text format.
 func (f protocol) frames(body int64) int64 {
 	if f == remoteWrite1 {
 		return body + body/16

@@ -19,6 +19,7 @@
 //	admit     limits memory and CPU use, and reads and decompresses bodies
 //	rate      enforces the tenants' rate limits
 //	wire      validates the series once, and encodes them as the frames of a Batch
+//	promtext  converts the text format and OpenMetrics for wire, as package otlp does for OTLP
 //	relabel   applies a tenant's relabelling rules, and splits a batch by tenant
 //	ha        deduplicates the samples of identical senders, such as Prometheus pairs
 //	quorum    sends each replica its share, counts the responses, and resends if needed

@@ -104,6 +104,11 @@ func (i *Ingester) ServeOTLP(w http.ResponseWriter, r *http.Request, tenant stri
 	i.serve(w, r, tenant, e.bodyFormat)
 }
 
+// ServeText serves a write in Prometheus' text format or OpenMetrics of an authenticated tenant.
+func (i *Ingester) ServeText(w http.ResponseWriter, r *http.Request, tenant string) {
+	i.serve(w, r, tenant, func(h http.Header) (bodyFormat, error) { return textBodyFormat(h, r.URL.RawQuery) })
+}
+
 // RegisterReplication registers the gRPC service that stores shares from other nodes. The caller
 // must ensure that only members can reach it.
 func (i *Ingester) RegisterReplication(s grpc.ServiceRegistrar) {

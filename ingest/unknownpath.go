@@ -14,7 +14,7 @@ import (
 // is none.
 func UnknownPaths(i *Ingester, tenantOf func(*http.Request) string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		text := fmt.Sprintf("%s %s does not exist: send remote write to /api/v1/receive, OTLP metrics to /api/v1/otlp/v1/metrics, and queries to /api/v1/query",
+		text := fmt.Sprintf("%s %s does not exist: send remote write to /api/v1/receive, OTLP metrics to /api/v1/otlp/v1/metrics, text to /api/v1/import/prometheus, and queries to /api/v1/query",
 			r.Method, account.Excerpt(r.URL.Path))
 		if r.Method == http.MethodPost {
 			who := account.SourceOf(r, tenantOf(r))

@@ -40,6 +40,13 @@ func guessFormat(body []byte) (name string, of Compression) {
 	return "", Identity
 }
 
+// DetectCompression returns Gzipped or Zstandard if a body starts with that format's magic bytes,
+// and otherwise Identity.
+func DetectCompression(body []byte) Compression {
+	_, of := guessFormat(body)
+	return of
+}
+
 // isText reports whether b, a prefix of a body, is printable text. b may end in the middle of a
 // character.
 func isText(b []byte) bool {

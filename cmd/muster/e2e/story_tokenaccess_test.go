@@ -48,7 +48,7 @@ func TestReadOnlyAndWriteOnlyTokensAreCheckedOnEveryRoute(t *testing.T) {
 			require.NoError(t, err)
 			return resp.StatusCode, string(text)
 		}
-		for _, path := range []string{"receive", "write", "push", "otlp", "otlp/v1/metrics"} {
+		for _, path := range []string{"receive", "write", "push", "otlp", "otlp/v1/metrics", "import/prometheus"} {
 			code, text := send(http.MethodPost, "/api/v1/"+path, reader)
 			require.Equal(t, http.StatusForbidden, code, path)
 			require.Contains(t, text, "is read-only and cannot write: `muster tenant token create a --access write`")

@@ -140,6 +140,7 @@ func (s lines) commands(words string, flags []urfave.Flag, commands []*urfave.Co
 var asked = map[string][]string{
 	"write": {
 		"POST /api/v1/receive", "POST /api/v1/write", "POST /api/v1/push", "POST /api/v1/otlp/v1/metrics", "POST /api/v1/otlp",
+		"POST /api/v1/import/prometheus",
 		"GET /api/v1/query", "POST /api/v1/query", "GET /api/v1/query_range", "POST /api/v1/query_range", "GET /api/v1/series", "POST /api/v1/series",
 		"GET /api/v1/labels", "POST /api/v1/labels", "GET /api/v1/label/job/values", "GET /api/v1/query_exemplars", "POST /api/v1/query_exemplars",
 		"GET /api/v1/metadata", "GET /api/v1/status/buildinfo", "GET /api/v1/status/tsdb", "POST /api/v1/read",

@@ -34,6 +34,7 @@ func (n *Node) writeRoutes(senders *reports.Senders) http.Handler {
 		mux.Handle("POST "+path, write)
 		mux.HandleFunc("GET "+path, n.serveVectorCheck)
 	}
+	mux.Handle("POST /api/v1/import/prometheus", n.tenancy.Write(n.ingest.ServeText))
 	export := n.tenancy.WriteOTLP(n.ingest.ServeOTLP)
 	for _, path := range []string{"/api/v1/otlp/v1/metrics", "/api/v1/otlp"} {
 		mux.Handle("POST "+path, export)
