@@ -92,18 +92,36 @@ func TestARunningNodeIsBackedUpAndRestoredAsTheManualSays(t *testing.T) {
 	})
 }
 
-func TestPushingAValueAsTheManualSays(t *testing.T) {
+func TestPushingAValueWithCurlAsTheManualSays(t *testing.T) {
 	t.Parallel()
 	testkit.Long(t)
-	if exec.Command(testkit.Program(t, "promtool"), "push", "metrics", "--help").Run() != nil {
+	testkit.Program(t, "curl")
+	pushAsTheManualSays(t, 0, "")
+}
+
+func TestPushingAValueWithPromtoolAsTheManualSays(t *testing.T) {
+	t.Parallel()
+	testkit.Long(t)
+	help, err := exec.CommandContext(t.Context(), testkit.Program(t, "promtool"), "push", "metrics", "--help").CombinedOutput()
+	if err != nil {
 		testkit.NotRun(t, "promtool is older than 2.46")
 	}
+	path := ""
+	if !strings.Contains(string(help), "--remote-write.path") {
+		path = matchIn(t, sectionOf(t, "docs/send.md", "From a script"), "append `(.*?)`")
+	}
+	pushAsTheManualSays(t, 1, path)
+}
+
+// pushAsTheManualSays runs the guide's command with the given index, and appends path to its address.
+func pushAsTheManualSays(t *testing.T, index int, path string) {
+	t.Helper()
 	b := newBed(t, 1, 1)
 	b.cli(0, "settings", "set", "tenant_auth=token")
 	b.cli(0, "tenant", "create", "team-a")
 	b.save("team-a.token", b.newTenantToken("team-a"))
 	section := sectionOf(t, "docs/send.md", "From a script")
-	cmd := exec.Command("bash", "-ec", strings.Replace(commandsIn(section)[0], "10.0.0.1:19291", b.nodes[0].cfg.Write, 1))
+	cmd := exec.CommandContext(t.Context(), "bash", "-ec", strings.Replace(commandsIn(section)[index], "n1:19291", b.nodes[0].cfg.Write+path, 1))
 	cmd.Dir = b.dir
 	out, err := cmd.CombinedOutput()
 	require.NoError(t, err, "%s", out)
