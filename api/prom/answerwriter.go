@@ -10,8 +10,6 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
-
-	"github.com/muster-metrics/muster/api/remoteread"
 )
 
 // renderBytes is the size of the buffer in which a JSON response is rendered.
@@ -48,8 +46,8 @@ func (a *API) writeResponse(ctx context.Context, w http.ResponseWriter, out *res
 
 // send writes the headers and the body of a successful response.
 func send(ctx context.Context, w http.ResponseWriter, out *response) error {
-	if body, ok := out.data.(*remoteread.Response); ok {
-		return sendRemoteRead(ctx, w, body, out)
+	if body, ok := out.data.(encodedBody); ok {
+		return sendEncoded(ctx, w, body, out)
 	}
 	w.Header().Set("Content-Type", "application/json")
 	r := jsonWriter{ctx: ctx, to: bufio.NewWriterSize(w, renderBytes), values: newValueWriter()}
@@ -60,6 +58,26 @@ func send(ctx context.Context, w http.ResponseWriter, out *response) error {
 	}
 	return r.err
 }
+
+// encodedBody is a response in another format than JSON.
+type encodedBody interface {
+	Send(ctx context.Context, w http.ResponseWriter) error
+}
+
+// sendEncoded sends warnings and infos as headers, because the body has no field for them.
+func sendEncoded(ctx context.Context, w http.ResponseWriter, body encodedBody, out *response) error {
+	for _, text := range out.warnings {
+		w.Header().Add("Muster-Warning", truncateText(text, maxHeaderText))
+	}
+	for _, text := range out.infos {
+		w.Header().Add("Muster-Info", truncateText(text, maxHeaderText))
+	}
+	return body.Send(ctx, w)
+}
+
+// maxHeaderText is the length in bytes at which a warning or an info is truncated. By default, nginx
+// accepts only 4 KiB of response headers.
+const maxHeaderText = 500
 
 // jsonWriter writes a JSON response. After the first error it stops writing and keeps that error in
 // err.

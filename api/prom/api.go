@@ -149,7 +149,7 @@ func Paths() []string {
 	for _, e := range endpoints {
 		paths = append(paths, "/api/v1/"+e.name)
 	}
-	return append(paths, "/api/v1/label/{name}/values")
+	return append(paths, "/api/v1/label/{name}/values", federatePath)
 }
 
 // ServeTenant handles a tenant's request. An unknown tenant is treated as having no series.
@@ -179,6 +179,8 @@ type endpoint struct {
 	post      bool // whether POST is accepted
 	evaluates bool // whether the endpoint evaluates PromQL, which makes an invalid `timeout` parameter an error
 	local     bool // whether the endpoint reads no samples, and therefore works without a leader
+	// neverPartial makes the endpoint ignore partial_response, because its format cannot mark a result as partial.
+	neverPartial bool
 	// decode is set for an endpoint whose request is a POST body other than a form. It
 	// reads the body, charges its memory to the account, and returns the handler.
 	decode func(*http.Request, *budget.Account) (handler, error)
@@ -206,6 +208,9 @@ var endpoints = []endpoint{
 
 // endpointOf returns the endpoint for a URL path, and whether there is one.
 func endpointOf(path string) (e endpoint, ok bool) {
+	if path == federatePath {
+		return federateEndpoint, true
+	}
 	path, ok = strings.CutPrefix(path, "/api/v1/")
 	if !ok {
 		return endpoint{}, false

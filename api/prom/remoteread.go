@@ -115,19 +115,3 @@ func (q *query) addRemoteRead(ctx context.Context, out *remoteread.Response, one
 	defer from.Close()
 	return out.Add(ctx, one, from.Select(ctx, true, hints, ms...))
 }
-
-// sendRemoteRead sends a remote read response. The protocol has no field for warnings and infos, so
-// they are sent as headers.
-func sendRemoteRead(ctx context.Context, w http.ResponseWriter, body *remoteread.Response, out *response) error {
-	for _, text := range out.warnings {
-		w.Header().Add("Muster-Warning", truncateText(text, maxHeaderText))
-	}
-	for _, text := range out.infos {
-		w.Header().Add("Muster-Info", truncateText(text, maxHeaderText))
-	}
-	return body.Send(ctx, w)
-}
-
-// maxHeaderText is the length in bytes at which a warning or an info is truncated. By default, nginx
-// accepts only 4 KiB of response headers.
-const maxHeaderText = 500

@@ -96,7 +96,7 @@ func (a *API) respond(w http.ResponseWriter, r *http.Request, s scope, e endpoin
 		}
 		a.finish(e, listed, cmp.Or(failure, listed.incomplete))
 	}()
-	failure = a.runAndSend(ctx, w, r, s, e, listed, partial)
+	failure = a.runAndSend(ctx, w, r, s, e, listed, partial && !e.neverPartial)
 	return failure
 }
 
