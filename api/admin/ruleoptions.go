@@ -16,6 +16,7 @@ type rulesObject struct {
 	GeneratorURL   *string           `json:"generator_url,omitempty"`
 	SelfService    *bool             `json:"self_service,omitempty"`
 	MaxSampleWait  *duration         `json:"max_sample_wait,omitempty"`
+	QueryOffset    *duration         `json:"query_offset,omitempty"`
 }
 
 func rulesOf(o *clusterpb.RuleOptions) *rulesObject {
@@ -24,6 +25,7 @@ func rulesOf(o *clusterpb.RuleOptions) *rulesObject {
 	}
 	out := &rulesObject{Alertmanager: o.Alertmanager, ExternalURL: o.ExternalUrl, GeneratorURL: o.GeneratorUrl, SelfService: o.SelfService}
 	out.MaxSampleWait = durationOrNil(o.MaxSampleWaitMs)
+	out.QueryOffset = durationOrNil(o.QueryOffsetMs)
 	if o.GetExternalLabels() != nil {
 		out.ExternalLabels = map[string]string{}
 		for _, l := range o.GetExternalLabels().GetLabels() {
@@ -44,6 +46,9 @@ func (o *rulesObject) options(prefix string) (*clusterpb.RuleOptions, error) {
 	}
 	out := &clusterpb.RuleOptions{Alertmanager: o.Alertmanager, ExternalUrl: o.ExternalURL, GeneratorUrl: o.GeneratorURL, SelfService: o.SelfService}
 	out.MaxSampleWaitMs = wait
+	if out.QueryOffsetMs, err = o.QueryOffset.milliseconds(prefix + "query_offset"); err != nil {
+		return nil, err
+	}
 	if o.ExternalLabels != nil {
 		out.ExternalLabels = externalLabels(o.ExternalLabels)
 	}

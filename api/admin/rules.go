@@ -35,8 +35,10 @@ type RuleFile struct {
 
 // RuleFiles lists a tenant's rule namespaces.
 type RuleFiles struct {
-	Files   []RuleFile `json:"files"`
-	Version uint64     `json:"version"`
+	Files []RuleFile `json:"files"`
+	// QueryOffsetMs is the tenant's rules.query_offset. It is nil if that is state.DefaultQueryOffset.
+	QueryOffsetMs *int64 `json:"query_offset_ms,omitempty"`
+	Version       uint64 `json:"version"`
 }
 
 // RuleGroups lists rule groups with the state of their evaluation.
@@ -112,6 +114,9 @@ func (a *rulesAPI) files(r *http.Request, st *state.State) (object, error) {
 		return object{}, err
 	}
 	o := RuleFiles{Files: []RuleFile{}, Version: t.GetRulesVersion()}
+	if offset := st.RuleOptions(t).QueryOffset; offset != state.DefaultQueryOffset {
+		o.QueryOffsetMs = new(offset.Milliseconds())
+	}
 	for _, f := range st.RuleFiles(t.GetId()) {
 		o.Files = append(o.Files, ruleFileOf(t, f))
 	}
@@ -328,7 +333,8 @@ func (a *rulesAPI) ruleWarnings(st *state.State, cmd *clusterpb.Command) []strin
 	for _, f := range files {
 		w.add(rules.SplitLabelWarnings(next, id, f))
 	}
-	w.add(rules.LookbackWarnings(files))
+	w.add(rules.IgnoredFieldNotes(files))
+	w.add(rules.LookbackWarnings(files, next.RuleOptions(next.Tenant(id)).QueryOffset))
 	w.add(seriesretention.Compile(next.Tenant(id)).ReachWarnings(files))
 	w.add(a.recordedSeriesWarnings(st, next, id, files))
 	return w.lines

@@ -45,6 +45,7 @@ func effectiveSpec(st *state.State, t *clusterpb.Tenant) *clusterpb.TenantSpec {
 		Rules: &clusterpb.RuleOptions{
 			Alertmanager: &r.Alertmanager, ExternalLabels: externalLabels(r.ExternalLabels), ExternalUrl: &r.ExternalURL,
 			GeneratorUrl: &r.GeneratorURL, SelfService: &r.SelfService, MaxSampleWaitMs: new(r.MaxSampleWait.Milliseconds()),
+			QueryOffsetMs: new(r.QueryOffset.Milliseconds()),
 		},
 	}
 	if c.ZeroSamples {

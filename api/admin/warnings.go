@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/muster-metrics/muster/api/clusterstatus"
+	"github.com/muster-metrics/muster/api/rules"
 	"github.com/muster-metrics/muster/api/usertext"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -49,6 +50,9 @@ func (a *api) tenantWarnings(next *state.State, id string, o Tenant) []string {
 	a.checkSpec(&w, o.specObject, config)
 	for i, entry := range o.SeriesRetention {
 		w.checkDuration(state.RetentionEntryField(i)+".keep", entry.Keep, usertext.Long)
+	}
+	if o.Rules != nil && o.Rules.QueryOffset != nil {
+		w.add(rules.LookbackWarnings(next.RuleFiles(id), next.RuleOptions(t).QueryOffset))
 	}
 	if o.Rules != nil && o.Rules.Alertmanager != nil {
 		a.checkAlertmanager(&w, next, id)
@@ -174,6 +178,7 @@ func (a *api) checkSpec(w *warnings, o specObject, config state.TenantConfig) {
 	w.checkDuration("future_window", o.FutureWindow, usertext.Short)
 	if o.Rules != nil {
 		w.checkDuration("rules.max_sample_wait", o.Rules.MaxSampleWait, usertext.Short)
+		w.checkDuration("rules.query_offset", o.Rules.QueryOffset, usertext.Short)
 	}
 	if o.BucketRetention != nil && clusterstatus.LacksBucket(a.node.Health()) {
 		kept := ""

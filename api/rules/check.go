@@ -33,10 +33,11 @@ const (
 // Check validates a tenant's rule file, and returns it in the form that PutRules takes. An error has the line, group
 // and rule of the first problem; the caller adds the file's name.
 func Check(st *state.State, tenant, namespace string, raw []byte) (*clusterpb.RuleFile, error) {
-	return check(st, tenant, namespace, raw, st.Supports(state.MimirRuleFields))
+	return check(st, tenant, namespace, raw, true)
 }
 
-func check(st *state.State, tenant, namespace string, raw []byte, allowMimirFields bool) (*clusterpb.RuleFile, error) {
+// check is like Check. Unless the text itself is stored, it may have fields that some nodes cannot decode.
+func check(st *state.State, tenant, namespace string, raw []byte, storesText bool) (*clusterpb.RuleFile, error) {
 	if err := state.CheckNamespace(namespace); err != nil {
 		return nil, err
 	}
@@ -51,13 +52,12 @@ func check(st *state.State, tenant, namespace string, raw []byte, allowMimirFiel
 	if err != nil {
 		return nil, explainRuleFile(text, err)
 	}
-	if file.MimirField != "" && !allowMimirFields {
-		return nil, fmt.Errorf("the field %s needs cluster version %d: upgrade all nodes, or use NAMESPACE=FILE instead of namespace and query_offset instead of evaluation_delay",
-			file.MimirField, state.MimirRuleFields)
+	if err := checkForeignFields(st, file); storesText && err != nil {
+		return nil, err
 	}
 	checked := &clusterpb.RuleFile{Namespace: namespace, Text: string(text), ExpandedBytes: uint32(file.ExpandedBytes)}
 	experimental := st.TenantConfig(st.Tenant(tenant)).ExperimentalFunctions
-	c := &fileChecker{parser: parser.NewParser(parser.Options{EnableExperimentalFunctions: experimental})}
+	c := &fileChecker{state: st, parser: parser.NewParser(parser.Options{EnableExperimentalFunctions: experimental})}
 	for _, g := range file.Groups {
 		if err := c.checkGroup(g, file.Positions[g.Name]); err != nil {
 			return nil, err
@@ -83,6 +83,7 @@ func explainRuleFile(text []byte, err error) error {
 
 // A fileChecker checks the rules of one file, and adds up their cost.
 type fileChecker struct {
+	state        *state.State
 	parser       parser.Parser
 	patterns     budget.Patterns
 	spentBudgets int
@@ -120,7 +121,7 @@ func (c *fileChecker) checkExpression(text string) error {
 		if _, other := parser.NewParser(parser.Options{EnableExperimentalFunctions: true}).ParseExpr(text); other == nil {
 			return fmt.Errorf("invalid expression: %w: set the tenant's query.experimental_functions", err)
 		}
-		return fmt.Errorf("invalid expression: %w", err)
+		return fmt.Errorf("invalid expression: %w%s", err, metricsQLAdvice(text, err))
 	}
 	parser.Inspect(expr, func(_ parser.Node, path []parser.Node) error {
 		c.totalDepth += len(path)
@@ -161,6 +162,9 @@ func (c *fileChecker) checkRule(r rulefmt.Rule, groupLabels map[string]string) e
 	cost, err := rulefile.TemplateCost(merged, r.Annotations)
 	if err != nil {
 		return err
+	}
+	if cost.DefinesTemplates && !c.state.Supports(state.NamedTemplates) {
+		return fmt.Errorf("define and block need cluster version %d: upgrade all nodes, or write the text in place", state.NamedTemplates)
 	}
 	return c.charge(func() error {
 		for _, pattern := range cost.Patterns {

@@ -104,7 +104,7 @@ func (e *edit) readGroup(ctx context.Context, body io.Reader) error {
 	}
 	defer done()
 	text := groupPrefix + strings.ReplaceAll(documentStart.ReplaceAllString(string(raw), "$1"), "\n", "\n ")
-	file, err := check(e.cluster.State(), e.tenant, e.namespace, []byte(text), true) // plan stores only Prometheus' fields
+	file, err := check(e.cluster.State(), e.tenant, e.namespace, []byte(text), false) // plan stores only Prometheus' fields
 	if err != nil {
 		return refusef(http.StatusBadRequest, "invalid rule group: %s", lineNumber.ReplaceAllStringFunc(err.Error(), lineInBody))
 	}

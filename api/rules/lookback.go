@@ -3,6 +3,7 @@ package rules
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/rulefmt"
@@ -14,12 +15,13 @@ import (
 )
 
 // LookbackWarnings names the groups in valid files whose newest recorded sample can be too old for an instant query.
-func LookbackWarnings(files []*clusterpb.RuleFile) []string {
+// offset is the tenant's rules.query_offset.
+func LookbackWarnings(files []*clusterpb.RuleFile, offset time.Duration) []string {
 	var names []string
 	for _, file := range files {
 		groups, _ := rulefile.Decode(file.GetText()) // the file has been checked
 		for i, g := range groups {
-			d := ruler.Definition{Spec: &groups[i]}
+			d := ruler.Definition{Spec: ruler.WithOffset(&groups[i], offset)}
 			if d.ExceedsLookback() && slices.ContainsFunc(g.Rules, func(r rulefmt.Rule) bool { return r.Record != "" }) {
 				names = append(names, fmt.Sprintf("%s (%s + %s)", state.Quote(file.GetNamespace()+"/"+g.Name), model.Duration(d.Interval()), model.Duration(d.QueryOffset())))
 			}

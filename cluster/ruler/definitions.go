@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/cespare/xxhash/v2"
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/rulefmt"
 
 	"github.com/muster-metrics/muster/cluster/ruler/rulefile"
@@ -15,10 +16,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-const (
-	defaultInterval    = time.Minute
-	defaultQueryOffset = 30 * time.Second
-)
+const defaultInterval = time.Minute
 
 // A Key identifies a rule group.
 type Key struct {
@@ -45,9 +43,19 @@ func (d Definition) Interval() time.Duration {
 // QueryOffset returns how long before an evaluation's time its samples are read and written.
 func (d Definition) QueryOffset() time.Duration {
 	if d.Spec.QueryOffset == nil {
-		return defaultQueryOffset
+		return state.DefaultQueryOffset
 	}
 	return time.Duration(*d.Spec.QueryOffset)
+}
+
+// WithOffset returns a group as it applies in a tenant whose rules.query_offset is offset. It does not modify the group.
+func WithOffset(g *rulefmt.RuleGroup, offset time.Duration) *rulefmt.RuleGroup {
+	if g.QueryOffset != nil || offset == state.DefaultQueryOffset {
+		return g
+	}
+	changed := *g
+	changed.QueryOffset = new(model.Duration(offset))
+	return &changed
 }
 
 // ExceedsLookback reports whether the group's newest result can be too old for an instant query.
@@ -56,11 +64,12 @@ func (d Definition) ExceedsLookback() bool { return d.Interval() > lookback-d.Qu
 // Definitions returns a tenant's groups, sorted by namespace and then in the order of their file.
 func (r *Ruler) Definitions(st *state.State, tenant string) (all []Definition) {
 	nodes := candidates(st, tenant)
+	offset := st.RuleOptions(st.Tenant(tenant)).QueryOffset
 	for _, file := range st.RuleFiles(tenant) {
 		groups, _ := r.files.groups(file) // Report names a file that this release cannot read
 		for i := range groups {
 			key := Key{tenant, file.GetIncarnation(), file.GetNamespace(), groups[i].Name}
-			all = append(all, Definition{key, &groups[i], ownerAmong(nodes, key)})
+			all = append(all, Definition{key, WithOffset(&groups[i], offset), ownerAmong(nodes, key)})
 		}
 	}
 	return all
@@ -76,7 +85,7 @@ func (r *Ruler) definition(st *state.State, key Key) Definition {
 	if file := st.RuleFile(key.Tenant, key.Namespace); file != nil {
 		groups, _ := r.files.groups(file)
 		if i := slices.IndexFunc(groups, func(g rulefmt.RuleGroup) bool { return g.Name == key.Group }); i >= 0 {
-			d.Spec = &groups[i]
+			d.Spec = WithOffset(&groups[i], st.RuleOptions(st.Tenant(key.Tenant)).QueryOffset)
 		}
 	}
 	return d

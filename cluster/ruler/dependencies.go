@@ -102,6 +102,8 @@ func (s selector) matchesName(name string) bool {
 // dependencies describes which of a tenant's rules read the results of which recording rules.
 type dependencies struct {
 	files []*clusterpb.RuleFile
+	// offset is the tenant's rules.query_offset.
+	offset time.Duration
 	// recordings holds the recording rules by their metric name.
 	recordings map[string][]recording
 	// alerted holds the recorded metrics that an alert reads, also through other rules.
@@ -118,12 +120,13 @@ type recording struct {
 func (w *worker) dependencies() *dependencies {
 	st := w.cfg.State()
 	files := st.RuleFiles(w.key.Tenant)
+	offset := st.RuleOptions(st.Tenant(w.key.Tenant)).QueryOffset
 	w.tenant.mu.Lock()
 	defer w.tenant.mu.Unlock()
-	if d := w.tenant.dependencies; d != nil && slices.Equal(d.files, files) {
+	if d := w.tenant.dependencies; d != nil && slices.Equal(d.files, files) && d.offset == offset {
 		return d
 	}
-	d := &dependencies{files: files, recordings: map[string][]recording{}, alerted: map[string]bool{}}
+	d := &dependencies{files: files, offset: offset, recordings: map[string][]recording{}, alerted: map[string]bool{}}
 	var alerts []string
 	for _, g := range w.Definitions(st, w.key.Tenant) {
 		for _, r := range g.Spec.Rules {

@@ -147,6 +147,12 @@ const (
 	// SplitMetadata records which metrics a shared sender writes to each tenant. An older node would return the records
 	// as metadata.
 	SplitMetadata Feature = 10
+	// RuleOffsets enables the setting that is the default query_offset of a tenant's rule groups.
+	RuleOffsets Feature = 10
+	// NamedTemplates lets alerts define and call templates. An older node would not evaluate such a rule.
+	NamedTemplates Feature = 10
+	// IgnoredRuleFields lets rule files have fields of vmalert that have no effect. An older node cannot decode them.
+	IgnoredRuleFields Feature = 10
 )
 
 // Supports reports whether the cluster version enables the feature.
@@ -193,6 +199,7 @@ func (r *requirements) spec(prefix string, s *clusterpb.TenantSpec) {
 	r.needs(Durability, prefix+"durability", s != nil && s.Durability != nil)
 	r.needs(PromotedScopes, prefix+"otlp.promote_scope_metadata", scopeOption(s) != nil)
 	r.needs(PromotedAttributes, prefix+"otlp.promote_resource_attributes", s.GetOtlp() != nil)
+	r.needs(RuleOffsets, prefix+"rules.query_offset", s.GetRules() != nil && s.GetRules().QueryOffsetMs != nil)
 	r.needs(SampleArrivals, prefix+"rules.max_sample_wait", s.GetRules() != nil && s.GetRules().MaxSampleWaitMs != nil)
 	r.needs(Rules, prefix+"rules", s.GetRules() != nil)
 	r.needs(Rules, prefix+"limits.rules", s.GetLimits() != nil && s.GetLimits().Rules != nil)

@@ -23,6 +23,12 @@ const (
 	maxSampleWait     = hour
 )
 
+// DefaultQueryOffset is the built-in default of rules.query_offset. It gives senders time to deliver their samples.
+const DefaultQueryOffset = 30 * time.Second
+
+// maxQueryOffset limits rules.query_offset, in milliseconds.
+const maxQueryOffset = hour
+
 // SetInitialSampleWait gives a new cluster's settings a rules.max_sample_wait, unless they have one. The built-in
 // default is 0, so that an upgrade does not change when alerts resolve.
 func SetInitialSampleWait(s *clusterpb.Settings) {
@@ -45,6 +51,8 @@ type RuleOptions struct {
 	SelfService bool
 	// MaxSampleWait is how long alerts are held and recording rules wait while samples are late. 0 disables both.
 	MaxSampleWait time.Duration
+	// QueryOffset applies to the groups that have no query_offset.
+	QueryOffset time.Duration
 }
 
 // RuleOptions resolves a tenant's options for rules. A tenant's external labels replace all default labels.
@@ -58,6 +66,7 @@ func (s *settingsValue) RuleOptions(t *clusterpb.Tenant) RuleOptions {
 		GeneratorURL:  firstSet("", own.GeneratorUrl, defaults.GeneratorUrl),
 		SelfService:   firstSet(false, own.SelfService, defaults.SelfService),
 		MaxSampleWait: time.Duration(firstSet(0, own.MaxSampleWaitMs, defaults.MaxSampleWaitMs)) * time.Millisecond,
+		QueryOffset:   time.Duration(firstSet(DefaultQueryOffset.Milliseconds(), own.QueryOffsetMs, defaults.QueryOffsetMs)) * time.Millisecond,
 	}
 	if list := cmp.Or(own.GetExternalLabels(), defaults.GetExternalLabels()).GetLabels(); len(list) > 0 {
 		o.ExternalLabels = make(map[string]string, len(list))
@@ -81,6 +90,9 @@ func checkRuleOptions(prefix string, o *clusterpb.RuleOptions) *clusterpb.Refusa
 	}
 	if ms := o.GetMaxSampleWaitMs(); ms < 0 || ms > maxSampleWait {
 		return Invalid(prefix+"max_sample_wait", "%smax_sample_wait must be at most 1h; 0 means that rules do not wait for late samples", prefix)
+	}
+	if ms := o.GetQueryOffsetMs(); ms < 0 || ms > maxQueryOffset {
+		return Invalid(prefix+"query_offset", "%squery_offset must be at most 1h; set a longer offset in the rule group", prefix)
 	}
 	return firstRefusal(
 		checkLink(prefix+"external_url", o.GetExternalUrl()),
@@ -135,5 +147,6 @@ func ruleOptionEventFields(prefix string, o *clusterpb.RuleOptions) []eventField
 		{field: prefix + "generator_url", value: textIfSet(o.GeneratorUrl, strconv.QuoteToASCII)},
 		{field: prefix + "self_service", value: textIfSet(o.SelfService, strconv.FormatBool)},
 		{field: prefix + "max_sample_wait", value: textIfSet(o.MaxSampleWaitMs, durationText)},
+		{field: prefix + "query_offset", value: textIfSet(o.QueryOffsetMs, durationText)},
 	}
 }

@@ -220,6 +220,7 @@ func TestRuleOptionsAreValidatedAndResolved(t *testing.T) {
 		"external_url":    {{ExternalUrl: ref("grafana")}, {ExternalUrl: ref("https://u:secret@g/")}, {ExternalUrl: ref("https://g/%zz")}, {ExternalUrl: ref("https://g/" + strings.Repeat("x", maxLinkBytes))}},
 		"generator_url":   {{GeneratorUrl: ref("https://g/")}, {GeneratorUrl: ref("javascript:{expr}")}},
 		"max_sample_wait": {{MaxSampleWaitMs: new(int64(-1))}, {MaxSampleWaitMs: new(hour + 1)}},
+		"query_offset":    {{QueryOffsetMs: new(int64(-1))}, {QueryOffsetMs: new(hour + 1)}},
 		"external_labels": {labelled("", "a"), labelled("v", "__name__"), labelled("v", "a", "a"), labelled("v", many...), labelled(longest+"v", "a")},
 	} {
 		for _, o := range invalid {
@@ -228,19 +229,19 @@ func TestRuleOptionsAreValidatedAndResolved(t *testing.T) {
 		}
 	}
 	h.do(withRuleOptions(labelled(longest, many[1:]...)))
-	require.Equal(t, RuleOptions{Alertmanager: "default"}, h.state.RuleOptions(nil))
+	require.Equal(t, RuleOptions{Alertmanager: "default", QueryOffset: DefaultQueryOffset}, h.state.RuleOptions(nil))
 
 	const explore = `https://[::1]:3000/explore?left={"queries":[{"expr":%22{expr}%22}]}`
 	settings, defaults := DefaultSettings(), labelled("eu", "region")
 	defaults.ExternalUrl, defaults.GeneratorUrl, defaults.SelfService = ref("http://g"), ref(explore), ref(true)
 	settings.TenantDefaults.Rules = defaults
 	h.do(&clusterpb.PutSettings{Settings: settings})
-	require.Equal(t, RuleOptions{"default", map[string]string{"region": "eu"}, "http://g", explore, true, 0}, h.state.RuleOptions(h.state.Tenant("ab")))
+	require.Equal(t, RuleOptions{"default", map[string]string{"region": "eu"}, "http://g", explore, true, 0, DefaultQueryOffset}, h.state.RuleOptions(h.state.Tenant("ab")))
 	own := labelled("")
 	own.Alertmanager, own.ExternalUrl, own.SelfService = ref("own"), ref(""), ref(false)
 	h.do(withRuleOptions(nil))
 	h.do(withRuleOptions(own))
-	require.Equal(t, RuleOptions{Alertmanager: "own", GeneratorURL: explore}, h.state.RuleOptions(h.state.Tenant("a")))
+	require.Equal(t, RuleOptions{Alertmanager: "own", GeneratorURL: explore, QueryOffset: DefaultQueryOffset}, h.state.RuleOptions(h.state.Tenant("a")))
 	require.Len(t, h.state.Event(h.rev).GetChanges(), 4, "a restore compares the fields of events")
 }
 

@@ -3017,8 +3017,10 @@ type RuleOptions struct {
 	SelfService *bool `protobuf:"varint,5,opt,name=self_service,json=selfService,proto3,oneof" json:"self_service,omitempty"`
 	// How long rules wait for late samples; 0 disables waiting. Requires cluster version 8.
 	MaxSampleWaitMs *int64 `protobuf:"varint,6,opt,name=max_sample_wait_ms,json=maxSampleWaitMs,proto3,oneof" json:"max_sample_wait_ms,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The query_offset of groups that have none. Requires cluster version 10.
+	QueryOffsetMs *int64 `protobuf:"varint,7,opt,name=query_offset_ms,json=queryOffsetMs,proto3,oneof" json:"query_offset_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RuleOptions) Reset() {
@@ -3089,6 +3091,13 @@ func (x *RuleOptions) GetSelfService() bool {
 func (x *RuleOptions) GetMaxSampleWaitMs() int64 {
 	if x != nil && x.MaxSampleWaitMs != nil {
 		return *x.MaxSampleWaitMs
+	}
+	return 0
+}
+
+func (x *RuleOptions) GetQueryOffsetMs() int64 {
+	if x != nil && x.QueryOffsetMs != nil {
+		return *x.QueryOffsetMs
 	}
 	return 0
 }
@@ -6851,19 +6860,21 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x11_start_timestampsB\x16\n" +
 	"\x14_bucket_retention_msB\t\n" +
 	"\a_shardsB\r\n" +
-	"\v_durability\"\x8a\x03\n" +
+	"\v_durability\"\xcb\x03\n" +
 	"\vRuleOptions\x12'\n" +
 	"\falertmanager\x18\x01 \x01(\tH\x00R\falertmanager\x88\x01\x01\x12J\n" +
 	"\x0fexternal_labels\x18\x02 \x01(\v2!.muster.cluster.v1.ExternalLabelsR\x0eexternalLabels\x12&\n" +
 	"\fexternal_url\x18\x03 \x01(\tH\x01R\vexternalUrl\x88\x01\x01\x12(\n" +
 	"\rgenerator_url\x18\x04 \x01(\tH\x02R\fgeneratorUrl\x88\x01\x01\x12&\n" +
 	"\fself_service\x18\x05 \x01(\bH\x03R\vselfService\x88\x01\x01\x120\n" +
-	"\x12max_sample_wait_ms\x18\x06 \x01(\x03H\x04R\x0fmaxSampleWaitMs\x88\x01\x01B\x0f\n" +
+	"\x12max_sample_wait_ms\x18\x06 \x01(\x03H\x04R\x0fmaxSampleWaitMs\x88\x01\x01\x12+\n" +
+	"\x0fquery_offset_ms\x18\a \x01(\x03H\x05R\rqueryOffsetMs\x88\x01\x01B\x0f\n" +
 	"\r_alertmanagerB\x0f\n" +
 	"\r_external_urlB\x10\n" +
 	"\x0e_generator_urlB\x0f\n" +
 	"\r_self_serviceB\x15\n" +
-	"\x13_max_sample_wait_ms\"J\n" +
+	"\x13_max_sample_wait_msB\x12\n" +
+	"\x10_query_offset_ms\"J\n" +
 	"\x0eExternalLabels\x128\n" +
 	"\x06labels\x18\x01 \x03(\v2 .muster.cluster.v1.ExternalLabelR\x06labels\"9\n" +
 	"\rExternalLabel\x12\x12\n" +

@@ -2252,6 +2252,11 @@ func (m *RuleOptions) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.QueryOffsetMs != nil {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(*m.QueryOffsetMs))
+		i--
+		dAtA[i] = 0x38
+	}
 	if m.MaxSampleWaitMs != nil {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(*m.MaxSampleWaitMs))
 		i--
@@ -6411,6 +6416,9 @@ func (m *RuleOptions) SizeVT() (n int) {
 	}
 	if m.MaxSampleWaitMs != nil {
 		n += 1 + protohelpers.SizeOfVarint(uint64(*m.MaxSampleWaitMs))
+	}
+	if m.QueryOffsetMs != nil {
+		n += 1 + protohelpers.SizeOfVarint(uint64(*m.QueryOffsetMs))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -14058,6 +14066,26 @@ func (m *RuleOptions) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.MaxSampleWaitMs = &v
+		case 7:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field QueryOffsetMs", wireType)
+			}
+			var v int64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.QueryOffsetMs = &v
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -61,14 +61,16 @@ func New(cfg Config) *Finder { return &Finder{cfg: cfg, found: map[string][]stri
 // InFiles returns the sorted doubled metrics of files that are about to be stored. If a read fails, it returns those
 // that it has found until then.
 func (f *Finder) InFiles(ctx context.Context, tenant string, files []*clusterpb.RuleFile) []string {
+	st := f.cfg.State()
+	offset := st.RuleOptions(st.Tenant(tenant)).QueryOffset
 	var groups []ruler.Definition
 	for _, file := range files {
 		specs, _ := rulefile.Decode(file.GetText()) // the caller has validated the file
 		for i := range specs {
-			groups = append(groups, ruler.Definition{Spec: &specs[i]})
+			groups = append(groups, ruler.Definition{Spec: ruler.WithOffset(&specs[i], offset)})
 		}
 	}
-	return f.search(ctx, tenant, groups, f.cfg.Definitions(f.cfg.State(), tenant))
+	return f.search(ctx, tenant, groups, f.cfg.Definitions(st, tenant))
 }
 
 // Run keeps searching the tenants whose first group this node owns, until the context ends.

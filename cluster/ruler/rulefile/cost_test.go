@@ -20,6 +20,15 @@ import (
 
 func costOf(text string) (Cost, error) { return TemplateCost(nil, map[string]string{"text": text}) }
 
+// doublingTemplates returns a template that prints a label 2^n times.
+func doublingTemplates(n int) string {
+	text := []byte(`{{ define "0" }}{{ . }}{{ end }}`)
+	for i := range n {
+		text = fmt.Appendf(text, `{{ define "%d" }}{{ template "%d" . }}{{ template "%[2]d" . }}{{ end }}`, i+1, i)
+	}
+	return fmt.Sprintf(`%s{{ template "%d" $labels.a }}`, text, n)
+}
+
 func TestCostBoundsTheExpansion(t *testing.T) {
 	short := map[string]string{}
 	for c := range rune(MaxRangeItems) {
@@ -49,6 +58,10 @@ func TestCostBoundsTheExpansion(t *testing.T) {
 		`{{ range $labels }}` + strings.Repeat("x", 100) + `{{ end }}`,
 		`{{ range $i, $s := query "up" | sortByLabel "a" }}{{ $s.Labels }}{{ value . }}{{ end }}`,
 		`{{ with query "up" }}{{ . | first | label "a" }}{{ (index . 1).Value }}{{ end }}`,
+		`{{ define "a" }}` + strings.Repeat("x", 500) + `{{ . }}{{ $ }}{{ end }}` + strings.Repeat(`{{ template "a" $labels.a }}`, 20),
+		`{{ define "a" }}{{ . }}` + strings.Repeat("x", 100) + `{{ end }}{{ range $labels }}{{ template "a" }}{{ template "a" . }}{{ end }}`,
+		`{{ block "a" . }}{{ range query "up" }}{{ .Labels }}{{ end }}{{ .Labels.a }}{{ end }}{{ template "a" $ }}{{ $labels.a }}`,
+		doublingTemplates(5),
 		`{{ (toTime now).UTC.Format "2006-01-02" }}{{ (toDuration 90).Minutes }}`,
 	} {
 		cost, err := costOf(text)
@@ -69,8 +82,16 @@ func TestCostBoundsTheExpansion(t *testing.T) {
 
 func TestUnboundedTemplatesAreRefused(t *testing.T) {
 	for _, c := range [][2]string{
-		{`{{ define "x" }}a{{ end }}`, "define"},
-		{`{{ template "text" }}`, "not supported"},
+		{`{{ template "text" }}`, "not defined"},
+		{`{{ template "__alert_" }}`, "not defined"},
+		{`{{ define "__alert_A" }}{{ end }}{{ template "__alert_A" }}`, "must not start"},
+		{`{{ define "a" }}{{ template "b" }}{{ end }}{{ block "b" . }}{{ if 0 }}{{ template "a" }}{{ end }}{{ end }}`, "calls itself"},
+		{doublingTemplates(60), "repeat the text"},
+		{`{{ define "a" }}{{ range .Labels }}{{ end }}{{ end }}{{ range $labels }}{{ template "a" $ }}{{ end }}`, "nested"},
+		{`{{ define "a" }}{{ range . }}{{ end }}{{ end }}{{ template "a" $labels }}{{ template "a" 1000000000 }}`, "only over"},
+		{`{{ define "a" }}{{ query "up" }}{{ end }}` + strings.Repeat(`{{ template "a" }}`, 5), "too many queries"},
+		{`{{ define "a" }}{{ query "up" }}{{ end }}{{ range $labels }}{{ template "a" }}{{ end }}`, "query inside range"},
+		{`{{ define "a" }}` + strings.Repeat("x", 60<<10) + `{{ end }}` + strings.Repeat(`{{ template "a" }}`, 5), "could produce"},
 		{`{{ call .Value }}`, `function "call"`},
 		{`{{ range 1000000000 }}{{ end }}`, "only over"},
 		{`{{ $labels := 9 }}{{ range $labels }}{{ end }}`, "only over"},

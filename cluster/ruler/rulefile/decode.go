@@ -29,6 +29,8 @@ type File struct {
 	ExpandedBytes int
 	// MimirField is "namespace" or "evaluation_delay" if the file has such a field.
 	MimirField string
+	// IgnoredFields has the names of the file's fields of vmalert that have no effect, once each.
+	IgnoredFields []string
 
 	hasContent bool
 }
@@ -131,13 +133,13 @@ func (f *File) addGroup(n *yaml.Node) error {
 	var delay *model.Duration
 	p := Position{Line: n.Line, Name: fmt.Sprintf("group %.100q", peek(n, "name")), Parts: map[string]int{}}
 	addRule := func(n *yaml.Node) error {
-		r, at, err := decodeRule(n, fmt.Sprintf("%s, rule %d", p.Name, len(g.Rules)+1))
+		r, at, err := f.decodeRule(n, fmt.Sprintf("%s, rule %d", p.Name, len(g.Rules)+1))
 		g.Rules = append(g.Rules, r)
 		p.Rules = append(p.Rules, at)
 		f.hasContent = true
 		return err
 	}
-	err := p.decode(n, targets{
+	err := f.decodeWith(vmalertGroupFields, p, n, targets{
 		"name": &g.Name, "interval": &g.Interval, "query_offset": &g.QueryOffset, "limit": &g.Limit, "labels": &g.Labels, "rules": f.list(p, addRule),
 		"evaluation_delay":          f.mimirField(p, "evaluation_delay", &delay),
 		"partial_response_strategy": nil, // Thanos' field has no effect, because rules never use partial results
@@ -165,12 +167,12 @@ func (f *File) addGroup(n *yaml.Node) error {
 	return nil
 }
 
-func decodeRule(n *yaml.Node, prefix string) (r rulefmt.Rule, p Position, err error) {
+func (f *File) decodeRule(n *yaml.Node, prefix string) (r rulefmt.Rule, p Position, err error) {
 	p = Position{Line: n.Line, Name: prefix, Parts: map[string]int{}}
 	if name := cmp.Or(peek(n, "alert"), peek(n, "record")); name != "" {
 		p.Name += fmt.Sprintf(" %.100q", name)
 	}
-	err = p.decode(n, targets{
+	err = f.decodeWith(vmalertRuleFields, p, n, targets{
 		"record": &r.Record, "alert": &r.Alert, "expr": &r.Expr, "for": &r.For, "keep_firing_for": &r.KeepFiringFor,
 		"labels": &r.Labels, "annotations": &r.Annotations,
 	})

@@ -69,6 +69,7 @@ type analysis struct {
 	patterns  budget.Patterns
 	variables []variable // innermost last
 	inRange   bool
+	named     namedTemplates
 	err       error // the first refusal
 }
 
@@ -84,16 +85,14 @@ func (a *analysis) template(text string) {
 	if a.err != nil || !strings.Contains(text, "{{") {
 		return
 	}
-	tree := parse.New("text")
+	tree := parse.New(rootName)
 	tree.Mode = parse.SkipFuncCheck
 	defined := map[string]*parse.Tree{}
 	if _, err := tree.Parse(preamble+text, "", "", defined); err != nil {
 		a.err = err
 		return
 	}
-	if len(defined) > 1 {
-		a.refuse("define and block are not supported: write the text in place")
-	}
+	a.define(defined, len(text))
 	root := value{kind: rootKind, size: bound{input: 1}}
 	a.variables = []variable{{"$", root}}
 	a.charge(fixed(errorBytes))
@@ -124,6 +123,8 @@ func (a *analysis) list(list *parse.ListNode, dot value) {
 			a.branch(&n.BranchNode, dot)
 		case *parse.RangeNode:
 			a.branch(&n.BranchNode, dot)
+		case *parse.TemplateNode:
+			a.include(n, dot)
 		case *parse.BreakNode, *parse.ContinueNode:
 		default:
 			a.refuse("%.64q is not supported: write the text in place", n)

@@ -127,7 +127,11 @@ func peek(n *yaml.Node, name string) (text string) {
 type targets map[string]any
 
 func (p Position) decode(n *yaml.Node, into targets) error {
-	return p.walk(n, map[string]bool{}, func(key, value *yaml.Node) error {
+	return p.walk(n, map[string]bool{}, p.decodeField(into))
+}
+
+func (p Position) decodeField(into targets) func(key, value *yaml.Node) error {
+	return func(key, value *yaml.Node) error {
 		target, known := into[key.Value]
 		if !known && key.Value == "source_tenants" {
 			return p.errorf(key, "source_tenants is not supported, because a rule reads only its own tenant: remove the field and apply the group "+
@@ -146,7 +150,7 @@ func (p Position) decode(n *yaml.Node, into targets) error {
 		default:
 			return p.scalar(value, key.Value, target)
 		}
-	})
+	}
 }
 
 // each returns a function that visits the items of a list. Like Prometheus, it skips empty items.

@@ -161,7 +161,7 @@ func (b *backfillRun) ruleFiles() (files []rulebackfill.File, _ error) {
 		if err != nil {
 			return nil, err
 		}
-		files = append(files, rulebackfill.File{Namespace: file.Namespace, Text: file.Text})
+		files = append(files, rulebackfill.File{Namespace: file.Namespace, Text: file.Text, QueryOffsetMs: all.QueryOffsetMs})
 	}
 	return files, nil
 }

@@ -118,13 +118,24 @@ func TestTheRecheckNoticesAGroupThatHasBegunEarlier(t *testing.T) {
 	o := n.options
 	o.Dir = t.TempDir()
 	var err error
-	o.Rules, err = Plan("t", []File{{"ns", n.file}}, nil)
+	o.Rules, err = Plan("t", []File{{Namespace: "ns", Text: n.file}}, nil)
 	require.NoError(t, err)
 	outcomes, err := Run(t.Context(), o)
 	require.NoError(t, err)
 	require.ErrorContains(t, o.Recheck(t.Context(), outcomes), "may now evaluate")
 
-	require.True(t, IsCurrent(o.Rules, []File{{"ns", "# a comment\n" + n.file}, {"other", n.file}}))
-	require.False(t, IsCurrent(o.Rules, []File{{"renamed", n.file}}))
-	require.False(t, IsCurrent(o.Rules, []File{{"ns", strings.Replace(n.file, "30s", "1m", 1)}}))
+	require.True(t, IsCurrent(o.Rules, []File{{Namespace: "ns", Text: "# a comment\n" + n.file}, {Namespace: "other", Text: n.file}}))
+	require.False(t, IsCurrent(o.Rules, []File{{Namespace: "renamed", Text: n.file}}))
+	require.False(t, IsCurrent(o.Rules, []File{{Namespace: "ns", Text: strings.Replace(n.file, "30s", "1m", 1)}}))
+}
+
+func TestAPlanUsesTheTenantsOffset(t *testing.T) {
+	file := File{Namespace: "ns", Text: "groups: [{name: g, rules: [{record: r, expr: up}]}]"}
+	changed := file
+	changed.QueryOffsetMs = new(int64(0))
+	planned, err := Plan("t", []File{changed}, nil)
+	require.NoError(t, err)
+	require.Zero(t, planned[0].group.QueryOffset())
+	require.True(t, IsCurrent(planned, []File{changed}))
+	require.False(t, IsCurrent(planned, []File{file}))
 }

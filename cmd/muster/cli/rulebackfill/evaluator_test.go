@@ -149,7 +149,7 @@ func TestAnInterruptedRunReturnsTheContextsError(t *testing.T) {
 	o.Dir = t.TempDir()
 	o.Notef = func(string, ...any) { cancel() }
 	var err error
-	o.Rules, err = Plan("t", []File{{"ns", n.file}}, nil)
+	o.Rules, err = Plan("t", []File{{Namespace: "ns", Text: n.file}}, nil)
 	require.NoError(t, err)
 	_, err = Run(ctx, o)
 	require.ErrorIs(t, err, context.Canceled)

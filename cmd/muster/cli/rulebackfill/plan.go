@@ -23,7 +23,11 @@ var expressions = parser.NewParser(parser.Options{EnableExperimentalFunctions: t
 var alertMetrics = []string{"ALERTS", "ALERTS_FOR_STATE"}
 
 // File is a tenant's rule file.
-type File struct{ Namespace, Text string }
+type File struct {
+	Namespace, Text string
+	// QueryOffsetMs is the tenant's rules.query_offset, or nil for the built-in default.
+	QueryOffsetMs *int64
+}
 
 // Rule is a recording rule with its group.
 type Rule struct {
@@ -100,6 +104,9 @@ func decodeRules(tenant string, files []File) (all []*Rule, _ error) {
 		}
 		for _, g := range groups {
 			group := ruler.Definition{Key: ruler.Key{Tenant: tenant, Namespace: file.Namespace, Group: g.Name}, Spec: &g}
+			if file.QueryOffsetMs != nil {
+				group.Spec = ruler.WithOffset(&g, time.Duration(*file.QueryOffsetMs)*time.Millisecond)
+			}
 			for i, spec := range g.Rules {
 				if spec.Alert != "" {
 					for _, metric := range alertMetrics {

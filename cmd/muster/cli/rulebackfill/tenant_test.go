@@ -255,7 +255,7 @@ func (n *tenant) live(from, to, shiftMs int64, inputs ...promql.Vector) {
 func (n *tenant) try(names ...string) (_ []Outcome, err error) {
 	o := n.options
 	o.Dir = n.t.TempDir()
-	if o.Rules, err = Plan("t", []File{{"ns", n.file}}, names); err != nil {
+	if o.Rules, err = Plan("t", []File{{Namespace: "ns", Text: n.file}}, names); err != nil {
 		return nil, err
 	}
 	outcomes, err := Run(n.t.Context(), o)

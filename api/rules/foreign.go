@@ -1,0 +1,68 @@
+package rules
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+
+	"github.com/muster-metrics/muster/cluster/ruler/rulefile"
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+)
+
+// checkForeignFields returns an error if a file has fields of Mimir or vmalert that some nodes cannot decode.
+func checkForeignFields(st *state.State, file rulefile.File) error {
+	if file.MimirField != "" && !st.Supports(state.MimirRuleFields) {
+		return fmt.Errorf("the field %s needs cluster version %d: upgrade all nodes, or use NAMESPACE=FILE instead of namespace and query_offset instead of evaluation_delay",
+			file.MimirField, state.MimirRuleFields)
+	}
+	if len(file.IgnoredFields) > 0 && !st.Supports(state.IgnoredRuleFields) {
+		return fmt.Errorf("the field %s needs cluster version %d: upgrade all nodes, or remove the field, which has no effect",
+			file.IgnoredFields[0], state.IgnoredRuleFields)
+	}
+	return nil
+}
+
+// IgnoredFieldNotes names the fields of vmalert in valid files.
+func IgnoredFieldNotes(files []*clusterpb.RuleFile) (notes []string) {
+	for _, f := range files {
+		file, _ := rulefile.Parse(f.GetText()) // the file has been checked
+		if len(file.IgnoredFields) > 0 {
+			notes = append(notes, fmt.Sprintf("namespace %s: these fields of vmalert are ignored, and change no result: %s",
+				state.Quote(f.GetNamespace()), strings.Join(file.IgnoredFields, ", ")))
+		}
+	}
+	return notes
+}
+
+// metricsQLErrors lists the errors of PromQL's parser for extensions of MetricsQL, the language of VictoriaMetrics.
+var metricsQLErrors = []struct {
+	pattern *regexp.Regexp
+	advice  string
+}{
+	{regexp.MustCompile(`(?i)identifier "default"`), "default is MetricsQL: use the operator or"},
+	{regexp.MustCompile(`(?i)identifier "if"`), "if is MetricsQL: use the operator and"},
+	{regexp.MustCompile(`(?i)identifier "ifnot"`), "ifnot is MetricsQL: use the operator unless"},
+	{regexp.MustCompile(`(?i)identifier "limit"`), "limit is MetricsQL: use topk"},
+	{regexp.MustCompile(`(?i)identifier "keep_metric_names"`), "keep_metric_names is MetricsQL: remove it, and write one rule per metric"},
+	{regexp.MustCompile(`unexpected .*or.* in label matching`), "or between label filters is MetricsQL: join two selectors with or"},
+	{regexp.MustCompile(`expected type range vector .* got instant vector`), "only MetricsQL allows no range: add a range such as [5m]"},
+	{regexp.MustCompile(`ranges only allowed for vector selectors`), "only MetricsQL allows that: write a subquery such as [5m:]"},
+	{regexp.MustCompile(`unknown function`), "if it is a function of MetricsQL, rewrite the expression in PromQL"},
+	{regexp.MustCompile(`bad number or duration syntax`), "if it has a unit of MetricsQL, such as i or Ki, write a plain number or duration"},
+}
+
+var withExpression = regexp.MustCompile(`(?im)^\s*with\s*\(`)
+
+// metricsQLAdvice returns a suffix for a parser's error that MetricsQL may have caused, or "".
+func metricsQLAdvice(expr string, err error) string {
+	if withExpression.MatchString(expr) {
+		return "; WITH is MetricsQL: write each definition in place"
+	}
+	for _, known := range metricsQLErrors {
+		if known.pattern.MatchString(err.Error()) {
+			return "; " + known.advice
+		}
+	}
+	return ""
+}
