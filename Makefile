@@ -237,6 +237,11 @@ compliance: build ## run Prometheus' remote write compliance suite against three
 	$(GO) build -o $(BUILD)/compliance ./scripts/compliance
 	$(BUILD)/compliance --muster $(BUILD)/muster $(COMPLIANCE)
 
+.PHONY: compliance-alerts
+compliance-alerts: build ## run Prometheus' compliance suite for alert generators against three nodes; takes half an hour
+	$(GO) build -o $(BUILD)/compliance ./scripts/compliance
+	$(BUILD)/compliance --muster $(BUILD)/muster --alerts scripts/compliance/alertsuite
+
 .PHONY: fuzz
 fuzz: ## run each fuzz target for TIME (default 30s; 10000000x counts executions); ONLY=WalkV1,Zstd selects targets
 	@scripts/fuzz.sh $(or $(TIME),30s) $(ONLY)

@@ -3,6 +3,8 @@
 // accepts any refusal of an unsupported feature. The suite covers remote write 2.0, and the
 // requests in v1.go cover 1.0. The suite has its own module (suite/go.mod), which keeps its
 // dependencies out of ours.
+//
+// With --alerts, it runs the suite for alert generators instead (alerts.go).
 package main
 
 import (
@@ -22,6 +24,7 @@ import (
 
 type options struct {
 	binary, suite string
+	alertSuite    string
 	nodes         int
 	verbose       bool
 }
@@ -30,6 +33,7 @@ func main() {
 	var o options
 	flag.StringVar(&o.binary, "muster", "build/muster", "path to the muster binary")
 	flag.StringVar(&o.suite, "suite", "scripts/compliance/suite", "directory of the suite's module")
+	flag.StringVar(&o.alertSuite, "alerts", "", "run the suite for alert generators from the module in this directory")
 	flag.IntVar(&o.nodes, "nodes", 3, "number of nodes in the test cluster")
 	flag.BoolVar(&o.verbose, "v", false, "print every response")
 	flag.Parse()
@@ -43,13 +47,16 @@ func main() {
 }
 
 func run(ctx context.Context, o options) error {
-	ctx, cancel := context.WithTimeout(ctx, 15*time.Minute)
-	defer cancel()
 	dir, err := os.MkdirTemp("", "compliance")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(dir)
+	if o.alertSuite != "" {
+		return testAlerts(ctx, o, dir)
+	}
+	ctx, cancel := context.WithTimeout(ctx, 15*time.Minute)
+	defer cancel()
 	f, err := fleet.Start(ctx, fleet.Config{Binary: o.binary, Dir: dir, Nodes: o.nodes, Factor: min(3, o.nodes)})
 	if err != nil {
 		return err
