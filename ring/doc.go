@@ -43,4 +43,11 @@
 // closer to that plan, and Apply applies the steps. The tests in model_*_test.go explore every
 // interleaving of a write with such changes. They also break each rule on purpose, to show that the
 // model detects it.
+//
+// # Automatic shards
+//
+// Once a tenant's shards reach every node, or are enough for three on each, it gets all slots, unless each node is
+// within 5 % or 2,500 series of its share (Table.EvenShards). That is its last move. Every move slows appends down,
+// because the remaining and the new series no longer lie in memory in the order of their requests. Tenants that become
+// uneven without growing, such as after a join, move one at a time.
 package ring

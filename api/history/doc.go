@@ -4,7 +4,7 @@
 // A gateway omits the blocks that it has not loaded without an error. A read through gateways has these steps:
 //
 //  1. Select the blocks that the catalogue requires (plan.go). If there are none, stop.
-//  2. Ask the gateways for their blocks and their time range (view.go).
+//  2. Ask the gateways for their blocks and their time range, through a hint of LabelValues (view.go).
 //  3. Replace each absent block with blocks that have the same compaction sources (cover.go).
 //  4. Read the blocks by their IDs (read.go).
 //  5. Repeat step 2. If a block has disappeared, start again once.

@@ -10,4 +10,8 @@
 // for 10. A leader that refuses every change for 10 seconds restarts its Engine. A node takes a snapshot after 4 MiB
 // of changes, or after the size of its previous snapshot if that is larger, and its log holds about twice that
 // amount.
+//
+// Engine.ReadPoint confirms that a read uses the current state. After a change, the leader commits a barrier entry.
+// While its log ends with that entry, it only sends a new heartbeat to a majority of the voters, which needs no fsync.
+// Raft's VerifyLeader is not enough, because it counts non-voters and responses to earlier requests.
 package consensus

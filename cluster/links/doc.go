@@ -22,4 +22,25 @@
 // If most voters cannot call the leader, another leads within 20 seconds. Queries that do not need a silent member
 // wait for it less than 3 seconds. An impaired node loses its vote, its slots, its rules and its uploads like a node
 // that is down. All of this needs release 0.7.0 on every member.
+//
+// # Readiness
+//
+// A node becomes unready only while a peer vouches: that peer is ready, and the leader has just reported that most
+// members are too. A vouch expires after ten seconds, before any fault reaches its limit, so a common fault removes no
+// node. A node that is cut off receives no vouches, and decides by its write quorums instead.
+//
+// A node rechecks its links before it leaves the load balancer, because the leader's verdict outlasts a pause, or the
+// leader itself. One of its links to a running member must still fail. If it has no leader, a peer must have vouched
+// for five seconds without interruption.
+//
+// # Leadership
+//
+// A leader abandons its term by dropping that term's Raft messages, because a leadership transfer needs Raft's main
+// loop, which waits for the disk. It then stays out of elections for 15 seconds. If no other voter can win, the cluster
+// has no leader for that long, so a node does this at most every two minutes.
+//
+// # Queries
+//
+// Queries still ask all replicas, because gaps arrive at the end of a response, and conflicts need every vote. They
+// stop waiting for a minority whose pings are overdue, and run again with those members if the result is uncertain.
 package links

@@ -30,10 +30,16 @@
 // it. The Copier of each target fetches the epoch in the same way (holders.go) and records its
 // progress as a watermark, the timestamp from which its copy is complete.
 //
+// A target reads from a finished target or a read quorum, because a single replica may have missed a write. It saves
+// its watermark next to its blocks, so an empty or restored disk cannot claim samples that it does not have.
+//
 // Copying follows a removal, a lost disk, a day-long outage, a period with too few nodes, a higher replication
 // factor, a write quorum raised from one, or a recovery, but not a join or a rebalance. It copies the newest samples
 // first, and includes expired samples that are not in the bucket yet. Repairs, copying and comparisons skip the
 // times of dropped blocks, except for samples that have not been in the bucket for an hour.
+//
+// Only the source of a repair knows whether its samples of dropped times are uploaded, so the source leaves the
+// uploaded samples out of its digests (server.go).
 //
 // A store that keeps missing writes fetches every two minutes. A drain or a removal waits up to a minute for the
 // repair, then warns and continues.

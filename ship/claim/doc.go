@@ -6,6 +6,9 @@
 // once the record has not changed for a while, unless it has ever seen it change. Release 0.6.0 writes no record, so
 // its catalogue counts as one.
 //
+// The record is muster/claims/<cluster ID>/<number>.json. Its fields are instance, counter, nonce, renewed_ms, and the
+// writer's node, address and started_ms. The field provisional is set for a week after an upgrade from 0.6.0.
+//
 // A renewal is committed first, and written second. After a crash or a failed write in between, the bucket has a
 // lower counter, which is still the cluster's own, and the write is repeated. If two identical copies commit the same
 // counter, their nonces differ, and the last writer keeps the bucket. Of two single nodes, the one that has been

@@ -1,6 +1,15 @@
 // Package layout reads and writes muster's objects in the bucket, and filters deleted series out of blocks. It does
 // not decide when that happens: its callers are the packages ship, listing, importer and rewrite.
 //
+// # Upload records
+//
+// An upload record is a JSON object with a version, the ULIDs of one month's blocks, and the subset that may still be
+// uploading. That subset lets a purge mark uploads in progress before they arrive, without marking blocks that a Thanos
+// Compactor deleted long ago. Type Uploads describes the objects' names, and when they are written.
+//
+// For imported blocks, the store in a record's name may end in -run-N (import N uploaded them), -undo-N (import N is
+// undone) or -lost-N (deletion N may have removed samples of them).
+//
 // # Files
 //
 //   - a tenant, and its time ranges: source.go, window.go

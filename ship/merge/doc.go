@@ -4,8 +4,10 @@
 // An input block is either waiting for upload or shipped, meaning that the bucket has its samples.
 // The output has each series to which the waiting blocks add a sample. It repeats the shipped samples of
 // such a series (repeat.go), because a Thanos Querier takes overlapping chunks for replicas, and skips
-// the samples of one while it follows another. A chunk that is identical on all nodes and overlaps no
-// other chunk is copied without decoding.
+// the samples of one while it follows another. A chunk with only the late samples would hide the others until
+// compaction. A value is repeated only if a write quorum has it or it has won a vote, because a local block may hold an
+// outvoted value that was never uploaded. A chunk that is identical on all nodes and overlaps no other chunk is copied
+// without decoding.
 //
 // The output becomes the only long-term copy of its samples, so Write verifies it in three steps:
 //

@@ -2,6 +2,10 @@
 // deleted series. Both upload and verify the output before they mark its inputs for deletion. Package compaction
 // decides when they run on a node.
 //
+// An output has its inputs' whole time range, so that it covers them in the catalogue, and lists its own ID as a
+// further source. It thus precedes its inputs and Thanos' output from the same inputs (catalogue.Block.Precedes), even
+// if it only omits deleted series.
+//
 // # Files
 //
 //   - the shared steps, from the download to the marks: rewrite.go; the output's record of its content: content.go

@@ -18,4 +18,8 @@
 // even alone, the error suggests how to make the request smaller. Otherwise the error is ErrBusy: a
 // query then releases everything, waits for a reservation (Memory.Wait), and runs again. Reads for
 // other members never wait, and waiting queries hold no memory, so there is no deadlock.
+//
+// The queue of waiting queries is first in, first out within a tenant, and round-robin between tenants. The querying
+// node retries a read that another member has refused as busy. While reads use under 1/8 of their memory, large queries
+// borrow some to run faster (Account.Borrow).
 package budget

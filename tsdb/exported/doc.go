@@ -37,8 +37,10 @@
 // For example, 0x112 means that no series has exported_receive_replica, and that exported_tenant_id was written as
 // tenant_id.
 //
-// A Compactor must not merge blocks with different origins. In the replica label, the last two digits of the
-// cluster's ID are XORed with A−2 and B−2, where these are positive. The catalogue has the cluster's ID itself.
+// A Compactor must not merge blocks with different origins, because it would merge series that differ only in their
+// form. A no-compact mark would stop the compaction of the neighbouring blocks too. The rarer forms therefore have
+// their own value of the replica label, which Queriers already drop: the last two digits of the cluster's ID are XORed
+// with A−2 and B−2, where these are positive. The catalogue has the cluster's ID itself.
 //
 // If the CRC is not XORed (exact_names in the catalogue), series with an origin other than 2 have the label
 // __written_names__.

@@ -16,6 +16,9 @@
 // Refusals are retryable, and compactions are those of package tsdb, so a crash loses no sample. It
 // resets everything except the usual sizes.
 //
+// A WAL replay creates every series in the WAL. After an early compaction has removed most of a head, package tsdb
+// therefore replaces the whole WAL with a checkpoint, or a restart would need the memory of several heads.
+//
 // # Sizes
 //
 // A tenant's usual size is its largest memory use of the last three hours, including labels and histogram buckets. A
@@ -23,4 +26,9 @@
 // move. A tenant is growing if it exceeds its usual size by one to three times memory.Allowance, depending on the free memory.
 // Series that return after a compaction, or arrive within five minutes of a slot move, need no allowance.
 // Package memory defines all thresholds.
+//
+// Each tenant has its own allowance. One rising threshold for the whole node would refuse the ordinary churn of a large
+// tenant that arrived within the last hour, because its size is not usual yet. A slot move exempts growth from the
+// allowance, but makes it usual only once the move has ended without a refusal, because a tenant that grows out of
+// control gains shards too.
 package throttle
