@@ -40,7 +40,7 @@ var metricsQLErrors = []struct {
 	pattern *regexp.Regexp
 	advice  string
 }{
-	{regexp.MustCompile(`(?i)identifier "default"`), "default is MetricsQL: use the operator or"},
+	{regexp.MustCompile(`(?i)identifier "default"`), "default is MetricsQL: use the operator or, and vector(0) for the number 0"},
 	{regexp.MustCompile(`(?i)identifier "if"`), "if is MetricsQL: use the operator and"},
 	{regexp.MustCompile(`(?i)identifier "ifnot"`), "ifnot is MetricsQL: use the operator unless"},
 	{regexp.MustCompile(`(?i)identifier "limit"`), "limit is MetricsQL: use topk"},

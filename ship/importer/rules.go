@@ -3,6 +3,7 @@ package importer
 import (
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
@@ -17,7 +18,12 @@ type Rules struct {
 	Text string
 	// Apply returns a series' new labels, which are empty if the series is dropped.
 	Apply func(labels.Labels) (labels.Labels, error)
+
+	hasEffect atomic.Bool
 }
+
+// HasEffect reports whether the rules have changed or dropped a series so far.
+func (r *Rules) HasEffect() bool { return r.hasEffect.Load() }
 
 // applyRules returns the labels with which a selected series is stored, or empty labels if the rules drop it.
 func (s *Selection) applyRules(sent *labels.Builder) (labels.Labels, error) {
@@ -31,6 +37,9 @@ func (s *Selection) applyRules(sent *labels.Builder) (labels.Labels, error) {
 	}
 	if err != nil {
 		return labels.EmptyLabels(), fmt.Errorf("%w for %.300s: %w", ErrRules, before.String(), err)
+	}
+	if !labels.Equal(before, after) {
+		s.Rules.hasEffect.Store(true)
 	}
 	return after, nil
 }

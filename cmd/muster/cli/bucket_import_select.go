@@ -54,6 +54,9 @@ func (im *importRun) plan(dir string, all []importer.ImportBlock) ([]*importRun,
 			im.warn(fmt.Sprintf("--match %#q matches no series", text))
 		}
 	}
+	if s.Rules != nil && !s.Rules.HasEffect() {
+		im.warn("--relabel changes no series: check its rules before you delete the old series")
+	}
 	if s.Split {
 		if len(im.listing.Deletions) > 0 {
 			im.warn("the deletions of tenant " + im.Tenant + " do not apply to the series that other tenants get; exclude deleted series with --match, or delete them there too")

@@ -110,6 +110,7 @@ func TestAnImportWithOtherRulesIsAnotherImport(t *testing.T) {
 		require.Contains(t, out, "3 series would remain in the tenant")
 		require.NotContains(t, out, "doubled")
 		require.Contains(t, out, "imported 60 samples")
+		require.Contains(t, b.importWith(with(`[{regex: sit, action: labeldrop}]`), dir), "--relabel changes no series")
 
 		for rules, want := range map[string]string{
 			`[{regex: __name__, action: labeldrop}]`: "the result has no metric name",
