@@ -107,7 +107,8 @@ func TestLife(t *testing.T) {
 			if *actionsFlag == "" { // All actions together last long enough for blocks to be written and to expire.
 				x.pause = 5 * time.Minute
 			}
-			x.play(names, func(played int) bool { return played < len(names) })
+			// Without actions, one round of waiting gives the final checks some acknowledged samples.
+			x.play(names, func(played int) bool { return played < max(len(names), 1) })
 		} else {
 			x.longest, x.pause = 3*time.Hour, blockDuration
 			if slices.Contains(names, "import") { // Two days are too short for all actions, but each run needs imported samples.

@@ -174,7 +174,7 @@ func TestTheBucketModelNeedsEachProof(t *testing.T) {
 		},
 		"a final deletion turns off the count": {
 			"ship/listing/lossproof.go", "if sum.equals(l) {",
-			"if sum.equals(l) || (sum.samples > 0 && DeletionsOf(a.tenant).LastFinal() != 0 && a.State.ExpiredBefore(a.tenant, l.NoticedMs) <= l.MinTime) {",
+			"if sum.equals(l) || (sum.samples > 0 && layout.DeletionsOf(a.tenant).LastFinal() != 0 && a.State.ExpiredBefore(a.tenant, l.NoticedMs) <= l.MinTime) {",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
