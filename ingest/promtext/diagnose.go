@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"regexp"
 	"strconv"
 
 	"github.com/muster-metrics/muster/ingest/wire"
@@ -25,8 +26,33 @@ func checkBody(body []byte) error {
 		return fmt.Errorf("found HTML or XML instead of metrics: %.60q", text)
 	case text[0] == '#' && string(text) != eofLine && bytes.IndexByte(body, '\n') < 0:
 		return errors.New("line 1 is a comment, and " + newlineAdvice)
+	case text[0] == '#' && isFlattened(text):
+		return errors.New("the body is one comment that seems to contain samples; end each line with a newline, and quote shell variables")
 	}
 	return nil
+}
+
+// sampleEnd matches the value and the timestamp of the last sample of a flattened file.
+const sampleEnd = `(?:[ \t]+(?:[-+]?[\d.]+(?:[eE][-+]?\d+)?|NaN|[-+]?Inf)){1,2}(?:\s|\\[rn]|# EOF)*$`
+
+var (
+	// joinedSample matches a final sample that follows another HELP or TYPE line, follows a carriage return or a
+	// literal \n, or has labels.
+	joinedSample = regexp.MustCompile(`(?:.# (?:HELP|TYPE) .*|(?:\r|\\n)[\w:]+|\{.*",?\})` + sampleEnd)
+	// helpWithSample captures the name of a HELP line, and the name of a sample at its end.
+	helpWithSample = regexp.MustCompile(`^# HELP (\S+) (?:.* )?([a-zA-Z_:][\w:]*)` + sampleEnd)
+)
+
+// isFlattened reports whether a text that starts with a comment is a file that has lost its newlines.
+// A comment that merely ends with a number is not.
+func isFlattened(text []byte) bool {
+	line, _ := cutEOF(text)
+	line = bytes.TrimSpace(line)
+	if len(line) > maxLineBytes || bytes.IndexByte(line, '\n') >= 0 {
+		return false
+	}
+	names := helpWithSample.FindSubmatch(line)
+	return names != nil && bytes.Equal(names[1], names[2]) || joinedSample.Match(line)
 }
 
 // withNewlineAdvice adds a likely cause to the error for a body that consists of one line.

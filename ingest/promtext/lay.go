@@ -60,7 +60,7 @@ func Lay(body []byte, o Options, lim wire.Limits, b *wire.Batch) error {
 	lines, hasEOF := cutEOF(body)
 	o.OpenMetrics = o.OpenMetrics || hasEOF
 	c := converter{Options: o, layout: wire.NewLayout(lim, b), batch: b, body: body}
-	c.family.defaultTenant = o.Extra[lim.SplitLabel]
+	c.families = families{byName: map[string]*family{}, defaultTenant: o.Extra[lim.SplitLabel], grow: lim.Grow}
 	for line := range bytes.Lines(lines) {
 		c.number++
 		if err := c.layLine(trimLine(line)); err != nil {
@@ -70,7 +70,7 @@ func Lay(body []byte, o Options, lim wire.Limits, b *wire.Batch) error {
 	if o.OpenMetrics && !hasEOF {
 		return fmt.Errorf("%w: the content type is OpenMetrics, but the body ends after line %d without %q; check whether it is cut off", wire.ErrFraming, c.number, eofLine)
 	}
-	return c.family.finish(c.layout)
+	return c.families.finish(c.layout)
 }
 
 // reserveParser reserves the memory for parsing the longest line of a body.
@@ -124,7 +124,7 @@ type converter struct {
 	number   int    // number of the current line, starting at 1
 	input    []byte // the current line with a newline, which the parsers require
 	builder  labels.ScratchBuilder
-	family   family
+	families families
 	lastType model.MetricType // type in the last TYPE line
 }
 
@@ -148,17 +148,17 @@ func (c *converter) layLine(line []byte) error {
 		return c.laySample(p, line)
 	case textparse.EntryHelp:
 		name, help := p.Help()
-		err = c.family.open(c.layout, name)
-		c.family.help = string(help)
+		err = c.families.open(name, len(line))
+		c.families.current.help = string(help)
 	case textparse.EntryType:
 		name, kind := p.Type()
-		err = c.family.open(c.layout, name)
-		c.family.kind = kind
+		err = c.families.open(name, len(line))
+		c.families.current.kind = kind
 		c.lastType = kind
 	case textparse.EntryUnit:
 		name, unit := p.Unit()
-		err = c.family.open(c.layout, name)
-		c.family.unit = string(unit)
+		err = c.families.open(name, len(line))
+		c.families.current.unit = string(unit)
 	default: // a comment
 	}
 	return err
@@ -177,6 +177,12 @@ func (c *converter) newParser(line []byte) textparse.Parser {
 // laySample adds the parser's current sample to the batch, with its exemplar and its family's metadata.
 func (c *converter) laySample(p textparse.Parser, line []byte) error {
 	series, stamp, value := p.Series()
+	var e exemplar.Exemplar
+	hasExemplar := p.Exemplar(&e)
+	// The OpenMetrics parser returns a sample even if an invalid token follows its value.
+	if stamp == nil && !hasExemplar && secondField(line[len(series):]) != nil {
+		return c.badLine(fmt.Errorf("only one blank and a timestamp or an exemplar may follow the value: %q", line[len(series):]))
+	}
 	t := c.Now
 	if stamp != nil {
 		if err := c.checkUnit(line[len(series):]); err != nil {
@@ -195,11 +201,10 @@ func (c *converter) laySample(p textparse.Parser, line []byte) error {
 	if c.batch.Refused.Total() > refused {
 		return nil
 	}
-	if err := c.family.describeFor(c.layout, ls); err != nil {
+	if err := c.families.describeFor(c.layout, ls); err != nil {
 		return err
 	}
-	var e exemplar.Exemplar
-	if !p.Exemplar(&e) {
+	if !hasExemplar {
 		return nil
 	}
 	return c.layout.Exemplars(ls, t, []exemplar.Exemplar{e})

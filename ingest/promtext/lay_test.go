@@ -100,8 +100,8 @@ func TestFilesAsPeopleSaveThemGiveTheSameSeries(t *testing.T) {
 
 func TestMetadataFollowsTheTenantsOfItsSeries(t *testing.T) {
 	const body = "# TYPE idle gauge\n# TYPE a counter\na_total{team=\"x\"} 1\na_total{team=\"y\"} 1\nab{team=\"z\"} 1\n"
-	require.Equal(t, []string{`/idle gauge "" ""`, `x/a counter "" ""`, `y/a counter "" ""`}, convert(t, body, nil)[3:])
-	require.Equal(t, []string{`w/idle gauge "" ""`, `w/a counter "" ""`}, convert(t, body, map[string]string{"team": "w"})[3:])
+	require.Equal(t, []string{`x/a counter "" ""`, `y/a counter "" ""`, `/idle gauge "" ""`}, convert(t, body, nil)[3:])
+	require.Equal(t, []string{`w/a counter "" ""`, `w/idle gauge "" ""`}, convert(t, body, map[string]string{"team": "w"})[3:])
 }
 
 func TestErrorsNameTheLineAndTheCause(t *testing.T) {
