@@ -54,7 +54,7 @@ func (z sizes) convert(ctx context.Context, from io.Reader, dir string, notef fu
 	if err := os.Remove(file.Name()); err != nil {
 		return Counts{}, err
 	}
-	s := &sorter{file: file, bufferBytes: z.bufferBytes, buffer: map[seriesKey]*series{}}
+	s := &sorter{file: file, bufferBytes: z.bufferBytes, buffer: map[seriesKey]*series{}, windows: map[int64]bool{}}
 	samples, err := readAll(ctx, from, s, notef)
 	if err != nil {
 		return Counts{}, err

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"math"
 	"strconv"
+	"unicode"
+	"unicode/utf16"
 	"unicode/utf8"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -18,6 +20,8 @@ const (
 	maxMetricBytes = 1 << 20
 	// maxTimestampMs is the end of the year 9999. Microseconds and nanoseconds of today are larger.
 	maxTimestampMs = 253_402_300_799_999
+	// Timestamps from minSeconds to maxSeconds are the years 2001 to 2286 in seconds, but early 1970 in milliseconds.
+	minSeconds, maxSeconds = 1_000_000_000, 9_999_999_999
 )
 
 const wantExport = "want blocks, or the JSON lines of VictoriaMetrics' /api/v1/export"
@@ -31,6 +35,9 @@ type sample struct {
 type field []byte
 
 func (f *field) UnmarshalJSON(text []byte) error {
+	if *f != nil {
+		return errors.New("metric, values or timestamps occurs twice")
+	}
 	*f = text
 	return nil
 }
@@ -102,7 +109,43 @@ func parseMetric(text []byte) (labels.Labels, error) {
 	if ls.IsEmpty() || pairs[""] != "" {
 		return none, errors.New("metric has no labels, or a label without a name")
 	}
-	return ls, nil
+	return ls, checkLossless(text, len(pairs))
+}
+
+// checkLossless returns an error if json.Unmarshal has dropped a repeated name or replaced a lone surrogate, either
+// of which can merge series. text is a valid object of strings, and names is the number of its distinct names.
+func checkLossless(text []byte, names int) error {
+	inString := false
+	for i := 0; i < len(text); i++ {
+		switch {
+		case text[i] == '"':
+			inString = !inString
+		case text[i] == ':' && !inString:
+			names--
+		case text[i] == '\\' && utf16.IsSurrogate(escapedRune(text[i:])):
+			if utf16.DecodeRune(escapedRune(text[i:]), escapedRune(text[i+escapeBytes:])) == unicode.ReplacementChar {
+				return fmt.Errorf("the labels %#.200q have a lone surrogate, which is not UTF-8; correct or remove the line", text)
+			}
+			i += 2*escapeBytes - 1
+		case text[i] == '\\':
+			i++
+		}
+	}
+	if names < 0 {
+		return fmt.Errorf("the labels %#.200q repeat a name; correct or remove the line", text)
+	}
+	return nil
+}
+
+const escapeBytes = len(`\u0000`)
+
+// escapedRune returns the code of the \u escape at the start of valid JSON text, or 0.
+func escapedRune(text []byte) rune {
+	if !bytes.HasPrefix(text, []byte(`\u`)) {
+		return 0
+	}
+	code, _ := strconv.ParseUint(string(text[2:escapeBytes]), 16, 16) // json.Unmarshal has checked the digits
+	return rune(code)
 }
 
 func (r *row) hasMore() bool { return len(r.values)+len(r.timestamps) > 0 }
@@ -116,6 +159,9 @@ func (r *row) next() (s sample, err error) {
 	s.t, err = strconv.ParseInt(string(text), 10, 64)
 	if err != nil || s.t < 0 || s.t > maxTimestampMs {
 		return s, fmt.Errorf("timestamp %.40q: want whole milliseconds since 1970, up to the year 9999", text)
+	}
+	if s.t >= minSeconds && s.t <= maxSeconds {
+		return s, fmt.Errorf("timestamp %d seems to be in seconds; convert it to milliseconds", s.t)
 	}
 	s.v, err = parseValue(cutElement(&r.values))
 	return s, err

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/gob"
+	"fmt"
 	"io"
 	"maps"
 	"math"
@@ -24,6 +25,11 @@ const (
 	chunkSamples = 120
 	// The memory of a buffered sample, and of a buffered series without its labels.
 	sampleBytes, seriesBytes = 16, 160
+	// maxWindows limits the temporary blocks of sparse timestamps. It allows for 20 years.
+	maxWindows = 3660
+	// maxSeriesSamples limits the samples of one series in a window, which the merge holds in memory. It allows for
+	// a sample every 50 ms.
+	maxSeriesSamples = 4_000_000
 )
 
 // A series holds samples of one window.
@@ -50,6 +56,7 @@ type sorter struct {
 
 	buffer   map[seriesKey]*series
 	buffered int // bytes
+	windows  map[int64]bool
 	runs     []*run
 	repeated uint64 // samples that were dropped for their timestamps
 }
@@ -77,6 +84,10 @@ func (s *sorter) add(r row) (n uint64, _ error) {
 		}
 		key.window = one.t / windowMs
 		if to == nil || to.window != key.window {
+			s.windows[key.window] = true
+			if len(s.windows) > maxWindows {
+				return n, &LineError{Err: fmt.Errorf("the samples are spread over more than %d ranges of two days; check the timestamps, or export shorter times with start and end", maxWindows)}
+			}
 			to = s.seriesOf(key, r.labels)
 		}
 		before := cap(to.samples)
@@ -225,6 +236,9 @@ func (q *runQueue) pop() (series, error) {
 		*q = (*q)[1:]
 		if err := r.readSamples(&first); err != nil {
 			return first, err
+		}
+		if len(first.samples) > maxSeriesSamples {
+			return first, fmt.Errorf("the series %.200s has more than %d samples in two days; export shorter times with start and end", first.labels.String(), maxSeriesSamples)
 		}
 		if err := q.advance(r); err != nil {
 			return first, err
