@@ -74,6 +74,7 @@ type comparison struct {
 type probe struct {
 	labels  labels.Labels
 	samples samples
+	marked  samples       // with the stale markers; empty unless the block has relabel rules
 	old     labels.Labels // before the relabel rules
 	remains bool          // whether the tenant has the old labels
 }
@@ -154,9 +155,12 @@ func (c *comparison) load(ctx context.Context, from source, stored []labels.Labe
 			return nil
 		}
 		found, err := decode(metas, c.block.Times())
-		found = found.withoutStale()
-		c.judgeWithin(p, match{relate(p.samples, found), ls, c.block})
-		p.samples = append(p.samples, found...).sorted()
+		values := found.withoutStale()
+		c.judgeWithin(p, match{relate(p.samples, values).withMarkers(p.marked, found), ls, c.block})
+		p.samples = append(p.samples, values...).sorted()
+		if c.block.HasRules() {
+			p.marked = append(p.marked, found...).sorted()
+		}
 		return err
 	})
 }
@@ -182,6 +186,9 @@ func (c *comparison) compare(ctx context.Context, probes []*probe, with source, 
 	err := with.read(ctx, c.selectors(probes), within, func(i int, ls labels.Labels, metas []chunks.Meta) error {
 		found, err := decode(metas, within)
 		m := match{relate(probes[i].samples, found.withoutStale()), ls, block}
+		if block != nil && labels.Equal(ls, probes[i].labels) {
+			m.relation = m.withMarkers(probes[i].marked, found)
+		}
 		switch {
 		case !m.overlaps():
 		case labels.Equal(ls, probes[i].labels):

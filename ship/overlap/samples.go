@@ -172,11 +172,12 @@ func (s samples) withEdges(other samples, continuesBefore, continuesAfter bool) 
 type relation struct {
 	equal, conflicting int  // at the same timestamp
 	between            int  // at another timestamp, where the other series has no gap
+	hidden             bool // whether a stale marker of either series hides a value of the other
 	varies             bool // whether the equal samples have several values
 	times              span // of the other series
 }
 
-func (r relation) overlaps() bool { return r.equal+r.conflicting+r.between > 0 }
+func (r relation) overlaps() bool { return r.equal+r.conflicting+r.between > 0 || r.hidden }
 
 func (r relation) isCopy() bool { return r.equal > 0 && r.conflicting+r.between == 0 }
 
@@ -211,4 +212,27 @@ func relate(own, other samples) (r relation) {
 		r.between = 0
 	}
 	return r
+}
+
+// withMarkers extends the relation of two series by their stale markers.
+func (r relation) withMarkers(own, other samples) relation {
+	r.hidden = own.hides(other) || other.hides(own)
+	if r.hidden {
+		r.times = other.span()
+	}
+	return r
+}
+
+// hides reports whether a stale marker of s lies on a value of another series, or between a value and the next sample.
+func (s samples) hides(other samples) bool {
+	return slices.ContainsFunc(s, func(marker sample) bool {
+		if !marker.isStale() {
+			return false
+		}
+		next, found := other.search(marker.t)
+		if found {
+			return !other[next].isStale()
+		}
+		return next > 0 && next < len(other) && !other[next-1].isStale() && marker.t-other[next-1].t < maxInterval
+	})
 }
