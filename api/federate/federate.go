@@ -61,8 +61,16 @@ func (r *Response) Add(s promql.Sample) {
 	r.largest = max(r.largest, encodingBytes(s))
 }
 
-// Len returns the number of added samples.
-func (r *Response) Len() int { return len(r.samples) }
+// Finish keeps the newest sample of each series, sorts them by family, and returns their number. It must precede Send.
+func (r *Response) Finish() int {
+	slices.SortFunc(r.samples, func(a, b promql.Sample) int { return cmp.Or(labels.Compare(a.Metric, b.Metric), cmp.Compare(b.T, a.T)) })
+	r.samples = slices.CompactFunc(r.samples, func(a, b promql.Sample) bool { return labels.Equal(a.Metric, b.Metric) })
+	slices.SortStableFunc(r.samples, func(a, b promql.Sample) int {
+		x, y := familyOf(a), familyOf(b)
+		return cmp.Or(strings.Compare(x.name, y.name), cmp.Compare(x.kind, y.kind))
+	})
+	return len(r.samples)
+}
 
 // SendBytes returns the memory that Send needs besides the samples.
 func (r *Response) SendBytes() int64 { return min(r.bytes, batchBytes+r.largest) }
@@ -100,7 +108,7 @@ func (r *Response) Send(ctx context.Context, w http.ResponseWriter) error {
 	var last family
 	var buffer bytes.Buffer
 	encoder := expfmt.NewEncoder(&buffer, r.format)
-	for left := r.sorted(); len(left) > 0; {
+	for left := r.samples; len(left) > 0; {
 		next := familyOf(left[0])
 		message := &dto.MetricFamily{Name: &next.name, Type: &next.kind}
 		for size := int64(0); len(left) > 0 && size < batchBytes && familyOf(left[0]) == next; left = left[1:] {
@@ -119,15 +127,4 @@ func (r *Response) Send(ctx context.Context, w http.ResponseWriter) error {
 		last = next
 	}
 	return nil
-}
-
-// sorted returns the newest sample of each series, by family.
-func (r *Response) sorted() promql.Vector {
-	slices.SortFunc(r.samples, func(a, b promql.Sample) int { return cmp.Or(labels.Compare(a.Metric, b.Metric), cmp.Compare(b.T, a.T)) })
-	all := slices.CompactFunc(r.samples, func(a, b promql.Sample) bool { return labels.Equal(a.Metric, b.Metric) })
-	slices.SortStableFunc(all, func(a, b promql.Sample) int {
-		x, y := familyOf(a), familyOf(b)
-		return cmp.Or(strings.Compare(x.name, y.name), cmp.Compare(x.kind, y.kind))
-	})
-	return all
 }

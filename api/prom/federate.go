@@ -49,6 +49,9 @@ func (a *API) federate(ctx context.Context, q *query, r *http.Request) (*respons
 			return nil, err
 		}
 	}
+	if limit := a.limits().Samples; int64(out.Finish()) > limit {
+		return nil, tooLarge(fmt.Errorf("the selectors match more than %d series: select fewer series, or see the setting query_samples", limit))
+	}
 	if q.charge(out.SendBytes()) != nil {
 		return nil, q.Failure()
 	}
@@ -56,7 +59,6 @@ func (a *API) federate(ctx context.Context, q *query, r *http.Request) (*respons
 }
 
 func (q *query) addNewestSamples(ctx context.Context, out *federate.Response, set storage.SeriesSet) error {
-	limit := q.api.limits().Samples
 	var it chunkenc.Iterator
 	for ctx.Err() == nil && set.Next() {
 		it = set.At().Iterator(it)
@@ -76,9 +78,6 @@ func (q *query) addNewestSamples(ctx context.Context, out *federate.Response, se
 		}
 		sample.Metric = set.At().Labels()
 		out.Add(sample)
-		if int64(out.Len()) > limit {
-			return tooLarge(fmt.Errorf("the selectors match more than %d series: select fewer series, or see the setting query_samples", limit))
-		}
 	}
 	return cmp.Or(ctx.Err(), set.Err())
 }
