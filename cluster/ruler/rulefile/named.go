@@ -1,6 +1,7 @@
 package rulefile
 
 import (
+	"strconv"
 	"strings"
 	"text/template/parse"
 )
@@ -25,9 +26,12 @@ type namedTemplate struct {
 	isRunning bool
 }
 
-// define replaces the named templates with the trees that a text of that many bytes has defined.
-func (a *analysis) define(trees map[string]*parse.Tree, bytes int) {
-	a.named = namedTemplates{byName: map[string]*namedTemplate{}, bytesLeft: maxInclusion * bytes}
+// define replaces the named templates with the trees that a text has defined.
+func (a *analysis) define(trees map[string]*parse.Tree, text string) {
+	if strings.Contains(text, strconv.Quote(rootName)) { // the parser drops an empty definition of the root
+		a.DefinesTemplates = true
+	}
+	a.named = namedTemplates{byName: map[string]*namedTemplate{}, bytesLeft: maxInclusion * len(text)}
 	for name, tree := range trees {
 		if name == rootName {
 			continue

@@ -92,7 +92,7 @@ func (a *analysis) template(text string) {
 		a.err = err
 		return
 	}
-	a.define(defined, len(text))
+	a.define(defined, text)
 	root := value{kind: rootKind, size: bound{input: 1}}
 	a.variables = []variable{{"$", root}}
 	a.charge(fixed(errorBytes))
