@@ -20,8 +20,9 @@ const (
 	graphStep  = 30 * time.Minute
 	graphRange = 30 * time.Hour
 
-	// totalsQuery is computed from summaries. Its longer range reaches the bucket and the expired samples.
-	totalsQuery = `count_over_time(m{id!="0"}[3d]) or label_replace(increase(m{id!="0"}[12h]), "of", "increase", "", "")`
+	// totalsQuery is computed from summaries, because it leaves out the histogramSeries. Its longer range reaches the
+	// bucket and the expired samples.
+	totalsQuery = `count_over_time(m{id!~"[0-2]"}[3d]) or label_replace(increase(m{id!~"[0-2]"}[12h]), "of", "increase", "", "")`
 )
 
 // graph is the part of a response that the result cache must not change. It is empty after a failure.
