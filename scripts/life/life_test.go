@@ -145,6 +145,7 @@ func TestLife(t *testing.T) {
 		c.awaitHistory(c.tenants...)
 		stopExports()
 		exports.finish(c.historyNode())
+		queries := stopQueries() // the blocks that they have read stay open for a while, which is no leak
 		if *daysFlag > 1 {
 			last := c.measure()
 			c.t.Logf("seed %d, after a day: %v", *seedFlag, first)
@@ -154,7 +155,6 @@ func TestLife(t *testing.T) {
 		}
 		c.stopMonitor()
 		c.checkRuleCoverage()
-		queries := stopQueries()
 		if queries.checked < queries.all/2 {
 			c.fail("only %d of %d query results were complete or had a justified warning", queries.checked, queries.all)
 		}
