@@ -147,7 +147,7 @@ fix: ## format the code and apply the linters' automatic fixes
 	$(LINT) fmt ./...
 	$(LINT) run --fix ./...
 
-GENERATED := proto docs/reference.md docs/commands docs/settings.md docs/metrics.md
+GENERATED := proto docs/reference.md docs/commands docs/settings.md docs/metrics.md docs/causes.md
 
 .PHONY: generate
 generate: ## regenerate the Go code of proto/ and the manual's reference

@@ -1,5 +1,5 @@
 // Command reference generates the manual's reference from the program's own definitions: a page for each group of
-// commands, their index, the settings and tenant fields, and the metrics.
+// commands, their index, the settings and tenant fields, the metrics, and the cause codes.
 package main
 
 import (
@@ -38,6 +38,7 @@ func main() {
 		generate("docs/commands/"+c.Name+".md", func() ([]byte, error) { return commandPage(c), nil })
 	}
 	generate("docs/metrics.md", func() ([]byte, error) { return metricsPage(os.DirFS(".")) })
+	generate("docs/causes.md", func() ([]byte, error) { return causesPage("api/cause/cause.go") })
 }
 
 // generate writes a page to path, and exits if that fails.
