@@ -18,6 +18,8 @@ import (
 const (
 	// indexPage lists the other pages under one heading per part. It is the source of the navigation.
 	indexPage = "README.md"
+	// internals is the part for readers of the code. Its pages are served, but are not in the navigation.
+	internals = "Internals"
 	// repository serves the files that are outside the manual, such as source code.
 	repository = "https://github.com/muster-metrics/muster/blob/main/"
 )
@@ -83,7 +85,9 @@ func readBook(files fs.FS) (*book, error) {
 		return nil, err
 	}
 	for _, s := range b.pages[indexPage].Sections[1:] {
-		b.Parts = append(b.Parts, part{s.Heading, s.links})
+		if s.Heading != internals {
+			b.Parts = append(b.Parts, part{s.Heading, s.links})
+		}
 		for _, l := range s.links {
 			if b.pages[l.Target] == nil {
 				return nil, fmt.Errorf("%s lists the missing page %s", indexPage, l.Target)

@@ -5,6 +5,7 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -96,5 +97,25 @@ func TestSearchRanksTheRemedyFirst(t *testing.T) {
 				t.Errorf("%q finds %s, want %s", query, got, anchor)
 			}
 		}
+	}
+}
+
+func TestInternalsAreServedOutsideTheNavigationAndRankLast(t *testing.T) {
+	_, navigation, found := strings.Cut(request(http.MethodGet, "/docs/install.md").Body.String(), "<nav")
+	require.True(t, found)
+	require.Contains(t, navigation, "recover.md")
+	for _, name := range []string{"safeguards.md", "query-internals.md", "blocks.md", "formats.md", "decisions/README.md", "decisions/shards.md"} {
+		require.NotContains(t, navigation, name)
+		require.Equal(t, http.StatusOK, request(http.MethodGet, "/docs/"+name).Code, name)
+		require.Equal(t, internals, theBook(t).pages[name].Part, name)
+	}
+	for _, query := range []string{"formats", "the life of a block", "safeguards", "result cache", "shards"} {
+		var parts []string
+		for _, r := range theBook(t).search(query) {
+			parts = append(parts, r.Page.Part)
+		}
+		first := slices.Index(parts, internals)
+		require.Positive(t, first, "%q finds both kinds of pages: %v", query, parts)
+		require.Equal(t, []string{internals}, slices.Compact(parts[first:]), query)
 	}
 }

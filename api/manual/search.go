@@ -20,7 +20,7 @@ const (
 )
 
 // partWeights ranks remedies and recipes above the reference, which has the weight 1.
-var partWeights = map[string]float64{"Troubleshoot": 1.6, "Start": 1.3, "Guides": 1.3, "Internals": 0.7}
+var partWeights = map[string]float64{"Troubleshoot": 1.6, "Start": 1.3, "Guides": 1.3, internals: 0.7}
 
 var stopWords = strings.Fields("a an and are can do does for how i in is my of on or the to what why")
 
@@ -68,7 +68,19 @@ type word struct {
 	Matches bool
 }
 
-// search returns the sections that best match a query.
+func byScore(x, y result) int { return cmp.Compare(y.score, x.score) }
+
+func internalsLast(x, y result) int {
+	switch {
+	case (x.Page.Part == internals) == (y.Page.Part == internals):
+		return 0
+	case x.Page.Part == internals:
+		return 1
+	}
+	return -1
+}
+
+// search returns the sections that best match a query. Sections about internals follow all others.
 func (b *book) search(query string) (found []result) {
 	terms := termsOf(query)
 	rarity := make([]float64, len(terms))
@@ -84,8 +96,9 @@ func (b *book) search(query string) (found []result) {
 			found = append(found, result{section: s, score: score})
 		}
 	}
-	slices.SortStableFunc(found, func(x, y result) int { return cmp.Compare(y.score, x.score) })
+	slices.SortStableFunc(found, byScore)
 	found = found[:min(len(found), maxResults)]
+	slices.SortStableFunc(found, internalsLast)
 	for i := range found {
 		found[i].Excerpt = found[i].excerpt(terms)
 	}
