@@ -73,7 +73,8 @@
 //   - pair: two nodes cannot reach each other.
 //   - filling: a node is killed three times during its repair, then another node is killed.
 //   - rolling: all nodes are drained and restarted in turn.
-//   - forgotten: a node is killed, and then all nodes that recorded its missed writes.
+//   - forgotten: a node is killed, and then all nodes that recorded its missed writes. The p99 of
+//     writes has the limit of growth.
 //   - power: a power failure truncates a node's WALs.
 //   - emptied: a node rejoins with an empty disk and --replace; then another is removed by force,
 //     and queries must be complete.

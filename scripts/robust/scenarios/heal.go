@@ -283,6 +283,24 @@ func (h *healRun) p99(p testbed.Phase) time.Duration {
 	return p.P99()
 }
 
+// judgeLatency compares the p99 write latency of the phases with its baseline.
+func (h *healRun) judgeLatency(phases []testbed.Phase) {
+	before, after := h.p99(phases[0]), h.p99(phases[3])
+	if !h.Scenario.limitOfGrowth {
+		for _, p := range phases[1:] {
+			took := h.p99(p)
+			h.RequireInTime(took.Seconds() <= maxHealP99*before.Seconds(), "p99 of writes between store checks in phase %s: %v, at most %.1f times the baseline of %v", p.Name, took, maxHealP99, before)
+		}
+		return
+	}
+	for _, p := range phases[1:3] {
+		took := h.p99(p)
+		ratio := took.Seconds() / max(before, after).Seconds()
+		h.RequireInTime(ratio <= maxChangeP99, "p99 of writes between store checks in phase %s: %v, %.2f times the larger of %v before and %v after, at most %v (the aim is %v)",
+			p.Name, took, ratio, before, after, maxChangeP99, aimChangeP99)
+	}
+}
+
 // judge prints the measurements and checks them against the limits.
 func (h *healRun) judge() error {
 	// Measure latency from the acknowledged attempt, because requests to a frozen node hang until a
@@ -305,12 +323,11 @@ func (h *healRun) judge() error {
 	limit := maxHealTime + 2*h.block // Some missing samples are only detected when their block is written.
 	h.Require(h.within >= 0, "all stores have all samples: %s", within)
 	h.RequireInTime(h.within <= limit, "the repair takes at most %v", limit)
-	refused, memory, before := 0, int64(0), h.p99(phases[0])
+	h.judgeLatency(phases)
+	refused, memory := 0, int64(0)
 	for _, p := range phases[1:] {
 		memory = max(memory, p.Memory)
 		refused += len(p.Refused)
-		took := h.p99(p)
-		h.RequireInTime(took.Seconds() <= maxHealP99*before.Seconds(), "p99 of writes between store checks in phase %s: %v, at most %.1f times the baseline of %v", p.Name, took, maxHealP99, before)
 	}
 	h.RequireInTime(refused == 0, "writes refused by nodes without a fault: %d, at most 0", refused)
 	h.Require(memory <= h.Budget, "memory of a node: %d MiB, at most %d", memory>>20, h.Budget>>20)

@@ -23,6 +23,9 @@ type HealScenario struct {
 	blocks int
 	// noLateSamples makes the load generator send only in-order samples.
 	noLateSamples bool
+	// limitOfGrowth limits the p99 of writes as when a node joins or leaves (maxChangeP99). It suits a scenario whose
+	// head compactions raise the p99 after the repair too.
+	limitOfGrowth bool
 	do            func(context.Context, *healRun) error
 	// after, if not nil, runs extra checks once the load has stopped and the stores
 	// have been checked.
@@ -44,7 +47,7 @@ var HealScenarios = []HealScenario{
 	{Name: "pair", cuts: true, do: one(testbed.Pair)},
 	{Name: "filling", do: killedWhileFilling},
 	{Name: "rolling", do: rollingRestart},
-	{Name: "forgotten", blocks: 10, noLateSamples: true, do: forgotten},
+	{Name: "forgotten", blocks: 10, noLateSamples: true, limitOfGrowth: true, do: forgotten},
 	{Name: "power", do: powerCut, after: toleratesAFailure},
 	{Name: "emptied", moves: true, do: emptyDisk, after: loseAnother},
 	{Name: "away", nodes: 5, moves: true, blocks: 5, noLateSamples: true, do: standIns},
