@@ -34,6 +34,25 @@ export function sample(n) {
   return Math.abs(n) >= 1e15 ? n.toExponential() : String(n)
 }
 
+/** Beyond `mostDigits`, the digits of a computed float are mostly rounding errors. */
+const leastDigits = 4, mostDigits = 12
+
+/**
+ * Formats a sample value with four significant digits and its whole integer part. It adds digits
+ * until it resolves a thousandth of `spread`, the range of the values that it is compared with,
+ * and until a value such as 0.99999 no longer looks like a power of ten.
+ */
+export function rounded(n, spread = 0) {
+  if (!Number.isFinite(n) || n === 0) return sample(n)
+  const size = Math.abs(n)
+  const integerDigits = size < 1e15 ? Math.floor(Math.log10(size)) + 1 : 0
+  const round = (precision) => Number(n.toPrecision(precision))
+  const misleads = (r) => r !== n && ((spread > 0 && Math.abs(r - n) > spread / 1000) || /^-?1e/.test(r.toExponential()))
+  let precision = Math.max(leastDigits, integerDigits)
+  while (precision < mostDigits && misleads(round(precision))) precision++
+  return sample(Number.isFinite(round(precision)) ? round(precision) : n)
+}
+
 export function bytes(n) {
   if (n == null) return '–'
   let unit = 0

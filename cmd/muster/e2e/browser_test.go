@@ -134,7 +134,7 @@ func (b *browser) screenshot(name string) {
 	ctx, cancel := context.WithTimeout(b.window, 10*time.Second)
 	defer cancel()
 	if folder := testOptions["MUSTER_SCREENSHOTS"]; folder != "" {
-		_, _ = chromedp.Run(ctx, chromedp.Evaluate[bool](`document.querySelector('.view')?.getAnimations().forEach((a) => a.finish()), true`))
+		_, _ = chromedp.Run(ctx, chromedp.Evaluate[bool](`document.querySelectorAll('.view, .side').forEach((e) => e.getAnimations().forEach((a) => a.finish())), true`))
 		if image, err := chromedp.Run(ctx, chromedp.CaptureScreenshot()); err == nil {
 			_ = os.WriteFile(filepath.Join(folder, name+".png"), image, 0o600)
 		}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chromedp/chromedp"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
@@ -41,4 +42,28 @@ func TestBothConsolesSortMetricsAndDownloadResults(t *testing.T) {
 		b.until("the file is made", func() bool { return evaluate[bool](b, "Boolean(window.downloaded)") })
 		require.Equal(t, n.cli(0, "query", "-t", "default-tenant", "--time", fmt.Sprint(at.Unix()), "-o", "csv", "few"), evaluate[string](b, "window.downloaded"))
 	}
+}
+
+func TestAPageThatNeedsATenantListsThemOrOpensTheOnlyOne(t *testing.T) {
+	t.Parallel()
+	n := newBed(t, 1, 1)
+	b := browse(t, openConsole(t, n.nodes[0].cfg.DataDir))
+	b.sees("who", "admin")
+	b.goTo("metrics")
+	b.until("the page says that no tenant exists", func() bool {
+		return strings.Contains(evaluate[string](b, "document.querySelector('main').textContent"), "No tenants yet")
+	})
+
+	n.write(0, "a", batch("first", 3, time.Now().Add(-time.Minute).UnixMilli())...)
+	n.query(0, "-t", "a", "first")
+	b.do(chromedp.Reload())
+	b.sees("metric-costs", "first")
+
+	n.cli(0, "tenant", "create", "idle")
+	b.do(chromedp.Reload())
+	require.Regexp(t, `(?s)a.*series.*idle.*0 series`, b.sees("tenant-list", "idle"))
+	b.screenshot("tenant-list")
+	b.do(chromedp.Click(chromedp.CSS("[data-test=tenant-list] a")))
+	b.sees("metric-costs", "first")
+	require.Equal(t, "a", b.parameter("tenant"))
 }

@@ -44,6 +44,7 @@ func TestTheQueryPage(t *testing.T) {
 	b.sees("who", "admin")
 	axesFitTheirValues(b)
 	valuesKeepTheirDigits(b)
+	onlyGraphsRoundValues(b)
 	refreshSurvivesFailures(b)
 	refreshSurvivesAHangingRequest(b)
 	editorAddsLinesAndCompletes(b, "query?tenant=a&show=table")
@@ -52,7 +53,7 @@ func TestTheQueryPage(t *testing.T) {
 	metricsAreListedWithHelp(b, written)
 
 	b.goTo(written + "&expr=latency")
-	b.seesInTooltip("count 12345, sum 20000.5")
+	b.seesInTooltip("count 12345, sum 20001")
 	b.goTo("query?tenant=a&show=table&expr=latency[1h]")
 	require.Regexp(t, `0\.25 at \S+\ncount 12345, sum 20000\.5, \(1, 2\]: 12345 at `, b.sees("results", "count"))
 
@@ -101,6 +102,53 @@ func valuesKeepTheirDigits(b *browser) {
 	b.sees("last-value", strings.Join(values, "\n"))
 	for i, value := range values {
 		b.seesInTooltip(fmt.Sprintf(`{i="%d"}%s`, i, value))
+	}
+}
+
+func onlyGraphsRoundValues(b *browser) {
+	for arguments, want := range map[string]string{
+		"2 / 3":            "0.6667",
+		"-1234567.891":     "-1234568",
+		"0.1 + 0.2, 4e-17": "0.3",
+		"99.99951":         "99.9995",
+		"0.51234567, 0.01": "0.51235",
+		"2e20 / 3":         "6.667e+19",
+		"Number.MAX_VALUE": "1.7976931348623157e+308",
+	} {
+		got := evaluate[string](b, fmt.Sprintf(`import('/console/format.js').then((m) => m.rounded(%s))`, arguments))
+		require.Equal(b.t, want, got, arguments)
+	}
+	b.goTo("query?tenant=a&expr=2/3")
+	b.until("the legend is rounded", func() bool { return b.texts("last-value") == "0.6667" })
+	b.seesInTooltip("value0.6667")
+	b.goTo("query?tenant=a&expr=2/3&show=table")
+	b.sees("results", "0.6666666666666666")
+}
+
+func TestTheFirstScreenHasTheGraph(t *testing.T) {
+	t.Parallel()
+	n := newBed(t, 1, 1)
+	n.write(0, "", batch("requests_total", 5, time.Now().UnixMilli())...)
+	n.query(0, "-t", "default-tenant", "requests_total")
+	expr := url.QueryEscape(`sum by (instance, job) (requests_total{job!="another"})`)
+	for _, address := range []string{openConsole(t, n.nodes[0].cfg.DataDir), "http://" + n.nodes[0].cfg.Write} {
+		b := browse(t, address)
+		b.until("the console has started", func() bool { return evaluate[bool](b, "Boolean(document.querySelector('main .card'))") })
+		b.goTo("query?end=" + fmt.Sprint(time.Now().Unix()+60) + "&expr=" + expr)
+		b.sees("answer", "complete")
+		edge := func(name string) float64 {
+			return evaluate[float64](b, `document.querySelector('.graph').getBoundingClientRect().`+name+` + scrollY`)
+		}
+		b.do(chromedp.EmulateViewport(1366, 768))
+		b.screenshot("query-laptop")
+		require.Less(t, edge("bottom"), 680.0, "a browser's toolbars take the rest")
+		b.do(chromedp.EmulateViewport(375, 667))
+		b.until("the graph fits the width", func() bool { return evaluate[bool](b, `document.documentElement.scrollWidth <= 375`) })
+		b.screenshot("query-phone")
+		require.Less(t, edge("top"), 540.0)
+		b.click("options")
+		b.write("step", "30s\r")
+		b.until("the step is set", func() bool { return b.parameter("step") == "30s" })
 	}
 }
 

@@ -1,11 +1,11 @@
 // The result of one query, as a graph or a table, and whether it is complete.
 
 import { html, useMemo, useState } from '../lib/ui.js'
-import { duration, exact, parseSample, plural, sample, timeOfDay } from '../format.js'
+import { duration, exact, parseSample, plural, rounded, timeOfDay } from '../format.js'
 import { Card, None, Notice, Tag } from '../parts.js'
 import { colours, Graph } from '../graph.js'
 import { downloadCSV, toCSV } from '../csv.js'
-import { histogramTotals, ResultTable } from './resulttable.js'
+import { ResultTable } from './resulttable.js'
 
 const mostLines = 100
 
@@ -21,12 +21,12 @@ export function Answer({ answer, show, stacked, from, to, step, complete, second
     : !complete ? html`<${Tag} kind="warn" icon="warn">incomplete<//>` : cut ? html`<${Tag} kind="warn" icon="warn">truncated: narrow it with topk()<//>` : html`<${Tag} kind="good" icon="good">complete<//>`
   return html`
     ${warnings.map((w) => html`<${Notice} kind="warn" data-test="warning">${w}<//>`)}
-    ${answer.infos?.map((text) => html`<${Notice} data-test="info">${text}<//>`)}
     <${Card} title=${cut ? `The first ${exact(series.length)} results` : plural(series.length, 'result')} about=${duration(seconds)} name="answer"
       tools=${html`${state}${series.length > 0 && html`<button class="button small" data-test="csv" title="one row for each sample, with times in UTC" onClick=${download}>Download CSV</button>`}`}>
       ${series.length === 0 ? html`<${None} icon="search" title="No series match">Check the tenant, the labels and the time range.<//>`
         : show === 'graph' && resultType === 'matrix' ? html`<${Lines} series=${series} stacked=${stacked} from=${from} to=${to} step=${step} onSelect=${onSelect} />` : html`<${ResultTable} series=${series} />`}
-    <//>`
+    <//>
+    ${answer.infos?.map((text) => html`<${Notice} data-test="info">${text}<//>`)}`
 }
 
 function Lines({ series, stacked, from, to, step, onSelect }) {
@@ -39,26 +39,35 @@ function Lines({ series, stacked, from, to, step, onSelect }) {
       for (const [t, v] of s.values || []) values[index(t)] = parseSample(v)
       for (const [t, h] of s.histograms || []) {
         values[index(t)] = parseSample(h.count)
-        texts[index(t)] = histogramTotals(h)
+        texts[index(t)] = `count ${rounded(parseSample(h.count))}, sum ${rounded(parseSample(h.sum))}`
       }
       return { name: nameOf(s.metric), of: colours[i % colours.length], values, texts, metric: s.metric }
     })
     return { times, lines }
   }, [series])
   const shown = useMemo(() => (lines.some((l) => l.name === only) ? lines.filter((l) => l.name === only) : lines), [lines, only])
+  const spread = useMemo(() => spreadOf(shown), [shown])
+  const write = (value) => rounded(value, spread)
   return html`
-    <${Graph} times=${times} lines=${shown} write=${sample} fit stacked=${stacked} height=${340} from=${from} to=${to} onSelect=${onSelect} />
+    <${Graph} times=${times} lines=${shown} write=${write} fit stacked=${stacked} height=${300} from=${from} to=${to} onSelect=${onSelect} />
     ${shown.some((l) => l.values.some((v) => v != null && !Number.isFinite(v))) && html`<p class="small soft">NaN and infinite values are not drawn. Point at a gap to see them.</p>`}
     ${shown.some((l) => l.texts.length > 0) && html`<p class="small soft">Native histograms are drawn as their count. The table shows their buckets.</p>`}
     ${series.length > mostLines && html`<p class="small soft">The first ${mostLines} of ${exact(series.length)} series are shown. Narrow the query with topk().</p>`}
     <div class="legend lines">${lines.map((l) => html`
       <button class="holder" aria-pressed=${only === l.name} onClick=${() => setOnly(only === l.name ? undefined : l.name)}><i style=${{ background: `var(${l.of})` }} /><${Metric} of=${l.metric} />
-        <span class="num" title="last value" data-test="last-value">${lastValue(l)}</span></button>`)}</div>`
+        <span class="num" title="last value" data-test="last-value">${lastValue(l, write)}</span></button>`)}</div>`
 }
 
-function lastValue({ values, texts }) {
+/** Returns the difference between the highest and the lowest finite value, or 0. */
+function spreadOf(lines) {
+  const values = lines.flatMap((line) => line.values.filter(Number.isFinite))
+  if (values.length === 0) return 0
+  return values.reduce((a, b) => Math.max(a, b)) - values.reduce((a, b) => Math.min(a, b))
+}
+
+function lastValue({ values, texts }, write) {
   const last = values.findLastIndex((v) => v != null)
-  return texts[last] ?? sample(values[last])
+  return texts[last] ?? write(values[last])
 }
 
 const quoted = (v) => JSON.stringify(v)

@@ -6,7 +6,7 @@ import { withQuery } from '../api.js'
 import { forTenant } from '../audience.js'
 import { bytes, count, dateTime, exact, percent, plural, selectorOf } from '../format.js'
 import { Figure, Head, Loaded, Missing, None, Notice, Search, Sortable, Tag } from '../parts.js'
-import { TenantChoice } from './tenantchoice.js'
+import { TenantChoice, TenantList, useNeededTenant } from './tenantchoice.js'
 import { setQuery, to } from '../route.js'
 
 const mostRows = 200
@@ -29,13 +29,14 @@ const orders = {
 }
 
 export function Metrics({ route }) {
-  const { tenant = '', match = '' } = route.query, sort = Object.hasOwn(orders, route.query.sort ?? '') ? route.query.sort : 'bytes'
+  const tenant = useNeededTenant(route.query.tenant)
+  const { match = '' } = route.query, sort = Object.hasOwn(orders, route.query.sort ?? '') ? route.query.sort : 'bytes'
   const report = useLive(forTenant ? withQuery('/tenant/metrics', { tenant }) : tenant && `/tenants/${encodeURIComponent(tenant)}/metrics`, refreshMs)
   return html`
     <${Head} title="Metrics" about="The bytes that each metric costs, and whether anything reads it.">
       <${Search} label="metric name" value=${match} onInput=${(v) => setQuery({ match: v })} />
       <${TenantChoice} value=${tenant} onChange=${(t) => setQuery({ tenant: t })} /><//>
-    ${!forTenant && !tenant ? html`<section class="card"><${None} icon="tenants" title="Choose a tenant">The report covers one tenant.<//></section>`
+    ${!forTenant && !tenant ? html`<${TenantList} route=${route} />`
       : html`<${Loaded} of=${report}>${(r) => html`<${Report} of=${r} tenant=${tenant} match=${match} sort=${sort} />`}<//>`}`
 }
 

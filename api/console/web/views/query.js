@@ -36,6 +36,7 @@ export function Query({ route, me }) {
   const exprs = expressionsOf(route.query)
   const editors = useMemo(() => exprKeys.map(() => ({})), []), focused = useRef(0)
   const [, redraw] = useState() // each result advances the displayed time range
+  const [unfolded, setUnfolded] = useState(false) // a narrow screen folds the less common controls
   const drafts = () => exprs.map((_, i) => textOf(editors[i]))
   const change = (more, texts = drafts()) => setQuery({
     ...Object.fromEntries(exprKeys.map((key, i) => [key, texts[i]])), queries: texts.length > 1 && texts.length, ...more,
@@ -53,18 +54,19 @@ export function Query({ route, me }) {
 
   return html`
     <${Head} title="Query" about=${forTenant ? `PromQL over the series of ${whose}.` : 'PromQL over one tenant or all.'}><${TenantChoice} value=${tenant} all together onChange=${(t) => change({ tenant: t })} /><//>
-    <section class="card"><div class="body stack">
+    <section class=${'stack query-controls' + (unfolded ? ' unfolded' : '')}>
       <div class="row">
         <${Switch} label="result format" value=${show} options=${[['graph', 'Graph'], ['table', 'Table']]} onChange=${(v) => change({ show: v })} />
         ${show === 'graph' && html`<${Switch} label="period" value=${range} options=${ranges.some(([r]) => r === range) ? ranges : [...ranges, [range, duration(range)]]} onChange=${(v) => change({ range: v, end: '' })} />`}
-        ${end ? html`<button class="button small" onClick=${() => change({ end: '' })}>up to now</button>` : html`
-          <select aria-label="refresh" value=${refresh} onChange=${(e) => change({ refresh: e.target.value })} data-test="refresh">${refreshes.map(([v, name]) => html`<option value=${v}>${name}</option>`)}</select>`}
+        ${end ? html`<button class="button small folded" onClick=${() => change({ end: '' })}>up to now</button>` : html`
+          <select aria-label="refresh" class="folded" value=${refresh} onChange=${(e) => change({ refresh: e.target.value })} data-test="refresh">${refreshes.map(([v, name]) => html`<option value=${v}>${name}</option>`)}</select>`}
         <button class="button" aria-expanded=${Boolean(metrics)} onClick=${() => setQuery({ metrics: !metrics })} data-test="list-metrics"><${Icon} name="search" size=${13} />Metrics</button>
+        <button class="button unfold" aria-expanded=${unfolded} onClick=${() => setUnfolded(!unfolded)} data-test="options">Options</button>
       </div>
       <${Period} show=${show} range=${range} end=${end} step=${step} onChange=${change}>
         ${show === 'graph' && html`<${Switch} label="graph type" value=${stacked} options=${[[false, 'Lines'], [true, 'Stacked']]} onChange=${(v) => setQuery({ stacked: v && 1 })} />`}
       <//>
-    </div></section>
+    </section>
     ${metrics && html`<${MetricList} tenant=${tenant} range=${range} end=${end} match=${match} onChoose=${insert} />`}
     ${exprs.map((expr, i) => html`
       <${Panel} key=${i} query=${{ expr, tenant, show, range, end, step, refresh }} stacked=${stacked} editor=${editors[i]} historyKey=${historyKey} onChange=${change} onResult=${redraw}
@@ -73,6 +75,7 @@ export function Query({ route, me }) {
 }
 
 const example = 'count by (job) (up)'
+const keys = 'Enter to run, Shift+Enter for a new line'
 
 /** One query's editor and result. */
 function Panel({ query, stacked, editor, historyKey, onChange, onResult, onFocus, onRemove }) {
@@ -102,24 +105,23 @@ function Panel({ query, stacked, editor, historyKey, onChange, onResult, onFocus
   }
   return html`
     <div class="stack" data-test="panel">
-      <section class="card" onfocusin=${onFocus}><div class="body stack">
+      <section class="card" onfocusin=${onFocus}><div class="body query-editor">
         <${Editor} view=${editor} value=${query.expr} tenant=${query.tenant} onRun=${submit} />
-        <div class="row">
-          <button class="button main" onClick=${submit} data-test="run">Run</button>
+        <div class="row tight">
+          <button class="button main" title=${keys} onClick=${submit} data-test="run">Run</button>
           <button class="button" onClick=${format} data-test="format">Format</button>
           <${Earlier} historyKey=${historyKey} onChoose=${replace} />
           ${onRemove && html`<button class="button" onClick=${onRemove} data-test="remove-query">Remove</button>`}
-          <span class="small soft">Enter to run, Shift+Enter for a new line</span>
-          ${busy && html`<button class="button" onClick=${stop} data-test="stop"><${Icon} name="close" size=${13} />Stop</button>`}
-          ${busy && late && html`<${Tag} kind="warn" icon="running">still waiting for a response<//>`}
+          <button class="button" disabled=${!busy} onClick=${stop} data-test=${busy ? 'stop' : undefined}><${Icon} name="close" size=${13} />Stop</button>
         </div>
-        ${formatError && html`<${Failure} of=${formatError} />`}
       </div></section>
+      ${busy && late && html`<div><${Tag} kind="warn" icon="running">still waiting for a response<//></div>`}
+      ${formatError && html`<${Failure} of=${formatError} />`}
       ${error && (error.kind === 'unavailable' ? html`
         <${Notice} kind="warn" data-test="incomplete"><div class="stack"><b>The result would be incomplete</b><span>${error.message}</span>
           <div><button class="button small" onClick=${() => run(true)} data-test="partial">Show partial result</button></div></div><//>` : html`<${Failure} of=${error} />`)}
       ${result && html`<${Answer} ...${result} stacked=${stacked} outdated=${Boolean(error || late)} onSelect=${(from, to) => onChange({ range: Math.max(60, Math.round(to - from)), end: Math.round(to) })} />`}
-      ${!query.expr && !onRemove && html`<section class="card"><${None} icon="query" title="Enter a query">Try <button class="link plain" style=${{ display: 'inline' }} onClick=${() => replace(example)}><code>${example}</code></button><//></section>`}
+      ${!query.expr && !onRemove && html`<section class="card"><${None} icon="query" title="Enter a query">Try <button class="link plain" style=${{ display: 'inline' }} onClick=${() => replace(example)}><code>${example}</code></button><p class="small">${keys}</p><//></section>`}
     </div>`
 }
 
@@ -158,7 +160,7 @@ function Period({ show, range, end, step, onChange, children }) {
     <label class="row tight small soft">${name}<input type="datetime-local" step="1" style=${{ width: 'auto' }} value=${toField(ms)} data-test=${name}
       onChange=${(e) => { const at = fromField(e.target.value) / 1000; if (at) choose(at) }} /></label>`
   return html`
-    <div class="row">
+    <div class="row folded">
       ${show === 'graph' && html`<${Shift} range=${range} end=${end} onChange=${onChange} />`}
       ${show === 'graph' && field('from', to - range * 1000, (at) => at < to / 1000 && onChange({ range: Math.round(to / 1000 - at), end: Math.round(to / 1000) }))}
       ${field(show === 'graph' ? 'to' : 'at', to, (at) => onChange({ end: at }))}

@@ -49,7 +49,7 @@ function valueOf(s) {
   return samples.map(([t, v]) => `${write(v)} at ${timeOfDay(t * 1000)}`).join('\n')
 }
 
-export const histogramTotals = (h) => `count ${h.count}, sum ${h.sum}`
+const histogramTotals = (h) => `count ${h.count}, sum ${h.sum}`
 
 /** The brackets of a bucket's interval, indexed by the query API's boundary rule. */
 const brackets = ['(]', '[)', '()', '[]']
