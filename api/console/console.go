@@ -55,9 +55,9 @@ type file struct {
 	compressed  []byte // gzip-compressed content; nil if compression does not help
 }
 
-// topComment matches an unindented comment that fills one line. Such comments are not sent, and their empty lines keep
+// lineComment matches a comment that has one line to itself. Such comments are not sent, and their empty lines keep
 // the line numbers in a browser's errors right.
-var topComment = regexp.MustCompile(`(?m)^(// .*|/\*\* [^*\n]*\*/)$`)
+var lineComment = regexp.MustCompile(`(?m)^ *(// .*|/\*\*? [^*\n]*\*/)$`)
 
 // files maps URL paths to the console's files. They are compressed once, on first use.
 var files = sync.OnceValue(func() map[string]file {
@@ -70,8 +70,9 @@ var files = sync.OnceValue(func() map[string]file {
 		if err != nil {
 			return err
 		}
-		if path.Ext(name) == ".js" && path.Dir(name) != "web/lib" {
-			text = topComment.ReplaceAll(text, nil)
+		isSource := path.Ext(name) == ".js" || path.Ext(name) == ".css"
+		if isSource && path.Dir(name) != "web/lib" {
+			text = lineComment.ReplaceAll(text, nil)
 		}
 		url := "/console" + strings.TrimPrefix(name, "web")
 		if name == "web/index.html" {
