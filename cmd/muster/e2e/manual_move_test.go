@@ -149,9 +149,12 @@ func TestMovingFromARealThanosReceiveAsTheManualSays(t *testing.T) {
 	testkit.Thanos(t)
 	m := newMove(t)
 	write, store, querier := m.newAddress(), m.newAddress(), m.newAddress()
-	receiver := startProgram(t, m.dir, "thanos", "receive", "--tsdb.path=receive", "--objstore.config-file=bucket.yaml", "--receive.default-tenant-id=team-a",
-		"--remote-write.address="+write, "--grpc-address="+store, "--http-address="+m.newAddress(), "--receive.capnproto-address="+m.newAddress(),
-		`--label=receive_replica="0"`, `--label=receive_cluster="eu1"`)
+	startReceiver := func() *exec.Cmd {
+		return startProgram(t, m.dir, "thanos", "receive", "--tsdb.path=receive", "--objstore.config-file=bucket.yaml", "--receive.default-tenant-id=team-a",
+			"--remote-write.address="+write, "--grpc-address="+store, "--http-address="+m.newAddress(), "--receive.capnproto-address="+m.newAddress(),
+			`--label=receive_replica="0"`, `--label=receive_cluster="eu1"`)
+	}
+	receiver := startReceiver()
 	section := sectionOf(t, thanosMovePage, "3. Query both")
 	args := []string{"query", "--http-address=" + querier, "--grpc-address=" + m.newAddress(), "--endpoint=" + store, "--endpoint=" + m.nodes[0].cfg.GRPC}
 	args = append(args, regexp.MustCompile(`--query.replica-label=\w+`).FindAllString(section, -1)...)
@@ -171,7 +174,11 @@ func TestMovingFromARealThanosReceiveAsTheManualSays(t *testing.T) {
 	after := m.awaitScrapes(m.muster)
 	p.agrees(querier, extrapolation, before, during, after) // a Querier skips samples when it changes replicas
 
-	require.NoError(t, receiver.Process.Signal(syscall.SIGTERM)) // the receiver uploads its samples
+	// A restart replaces the manual's wait for the last block. The receiver writes that block when it stops, but
+	// Thanos 0.42.2 uploads it only after its next start.
+	require.NoError(t, receiver.Process.Signal(syscall.SIGTERM))
+	require.NoError(t, receiver.Wait())
+	startReceiver()
 	p.agrees(m.muster, 0, before, during, after)
 	m.cli(0, "settings", "set", "ignored_external_labels=")
 	doubled, err := m.number(m.muster, "sum(stock)", during)
