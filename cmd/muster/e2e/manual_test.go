@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"io"
 	"io/fs"
 	"log/slog"
 	"math"
@@ -20,6 +21,7 @@ import (
 	"github.com/golang/snappy"
 	commonconfig "github.com/prometheus/common/config"
 	"github.com/prometheus/prometheus/config"
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/prompb"
 	"github.com/prometheus/prometheus/storage/remote"
 	"github.com/stretchr/testify/require"
@@ -221,6 +223,8 @@ func (m manual) use(page, language, text string) {
 		require.Len(t, m.query(0, "-t", "team-a", "visitors"), 1, "%s", out)
 	case begins("remote_write:"), begins("remote_read:"), begins("rule_files:"), begins("global:"):
 		m.prometheusUses(page, text)
+	case begins("scrape_configs:"):
+		m.federates(text)
 	case begins("exporters:\n  otlp_http:"):
 		m.stores(client, true, valueAt(t, text, "exporters", "otlp_http", "metrics_endpoint"), valueAt(t, text, "exporters", "otlp_http", "headers", "Authorization"))
 	case begins("exporters:\n  prometheus_remote_write:"):
@@ -242,6 +246,32 @@ func (m manual) use(page, language, text string) {
 	default:
 		t.Errorf("%s has a configuration that no test uses:\n%s", page, text)
 	}
+}
+
+// federates scrapes the target of a configuration with Prometheus' HTTP client. It must get only the job "api".
+func (m manual) federates(text string) {
+	t := m.t
+	t.Helper()
+	conf, err := config.LoadFile(m.save("prometheus.yml", text), false, testLog(t, 0))
+	require.NoError(t, err)
+	require.Len(t, conf.ScrapeConfigs, 1)
+	scrape := conf.ScrapeConfigs[0]
+	client, err := commonconfig.NewClientFromConfig(scrape.HTTPClientConfig, "test")
+	require.NoError(t, err)
+	defer client.CloseIdleConnections()
+
+	now := time.Now().UnixMilli()
+	samples := append(batch("other", 1, now), sample{labels.FromStrings("__name__", "federated", "job", "api"), now, 7})
+	m.post(0, "team-a", snappy.Encode(nil, body(samples...)), "Authorization", "Bearer "+m.token)
+	address := scrape.Scheme + "://" + matchIn(t, text, `targets: \["(.*)"\]`) + scrape.MetricsPath + "?" + scrape.Params.Encode()
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, address, http.NoBody)
+	require.NoError(t, err)
+	response, err := client.Do(request)
+	require.NoError(t, err)
+	defer response.Body.Close()
+	page, err := io.ReadAll(response.Body)
+	require.NoError(t, err)
+	require.Equal(t, fmt.Sprintf("# TYPE federated untyped\nfederated{job=\"api\",instance=\"\"} 7 %d\n", now), string(page))
 }
 
 // prometheusUses parses a configuration with Prometheus' parser and sends a sample with Prometheus'
