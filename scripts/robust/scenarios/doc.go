@@ -10,9 +10,9 @@
 //	storm.go        one tenant sends as fast as it can
 //	heal.go         stores miss samples and are repaired from other replicas
 //
-// healscenarios.go defines the faults that make stores miss samples. storecheck.go compares each
-// store's samples with the acknowledged samples. tenantmix.go writes for tenants whose shards differ
-// and change.
+// healscenarios.go defines the faults that make stores miss samples, and heallatency.go limits the
+// latency of writes meanwhile. storecheck.go compares each store's samples with the acknowledged
+// samples. tenantmix.go writes for tenants whose shards differ and change.
 //
 // The consistency check consists of:
 //

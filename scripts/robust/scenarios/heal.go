@@ -45,7 +45,7 @@ type healRun struct {
 	// excused lists the outages during which the failed node is allowed to refuse writes.
 	excused []*testbed.Outage
 	// looks lists the time intervals during which the test was reading the stores.
-	looks [][2]time.Time
+	looks testbed.Periods
 	// missed estimates how many samples each store was missing when the faults ended.
 	missed map[string]int64
 	// within is the time from the end of the faults until all stores had all their
@@ -200,7 +200,7 @@ func (h *healRun) look(ctx context.Context, want load.Ledger, i int) (missing ma
 	missing = map[string]int64{}
 	began := time.Now()
 	counts, err := h.count(ctx, want, load.Name(i), i%load.Names)
-	h.looks = append(h.looks, [2]time.Time{began, time.Now()})
+	h.looks = append(h.looks, testbed.Period{Began: began, Ended: time.Now()})
 	if err != nil {
 		return nil, 0, err
 	}
@@ -263,8 +263,6 @@ func (h *healRun) awaitWhole(ctx context.Context, want load.Ledger) (whole time.
 // Limits that must hold during repair, on an otherwise idle machine.
 const (
 	maxHealTime = 2 * time.Minute
-	// maxHealP99 limits the ratio of p99 write latency to its baseline.
-	maxHealP99 = 1.5
 	// maxHealCPU limits the CPU time that a recovered node spends per missing sample.
 	maxHealCPU = time.Microsecond
 	// minHealed is the minimum number of missing samples for which the test enforces the CPU limit
@@ -272,34 +270,6 @@ const (
 	// node's other work dominate.
 	minHealed = 5_000_000
 )
-
-// p99 returns a phase's p99 write latency, excluding writes that overlapped the test's reads of the
-// stores. These reads get more expensive as the run goes on, and would be mistaken for the cost of
-// repair.
-func (h *healRun) p99(p testbed.Phase) time.Duration {
-	p.Writes = p.Writes.Which(func(a *load.Answer) bool {
-		return !slices.ContainsFunc(h.looks, func(l [2]time.Time) bool { return a.Began.Before(l[1]) && a.Ended.After(l[0]) })
-	})
-	return p.P99()
-}
-
-// judgeLatency compares the p99 write latency of the phases with its baseline.
-func (h *healRun) judgeLatency(phases []testbed.Phase) {
-	before, after := h.p99(phases[0]), h.p99(phases[3])
-	if !h.Scenario.limitOfGrowth {
-		for _, p := range phases[1:] {
-			took := h.p99(p)
-			h.RequireInTime(took.Seconds() <= maxHealP99*before.Seconds(), "p99 of writes between store checks in phase %s: %v, at most %.1f times the baseline of %v", p.Name, took, maxHealP99, before)
-		}
-		return
-	}
-	for _, p := range phases[1:3] {
-		took := h.p99(p)
-		ratio := took.Seconds() / max(before, after).Seconds()
-		h.RequireInTime(ratio <= maxChangeP99, "p99 of writes between store checks in phase %s: %v, %.2f times the larger of %v before and %v after, at most %v (the aim is %v)",
-			p.Name, took, ratio, before, after, maxChangeP99, aimChangeP99)
-	}
-}
 
 // judge prints the measurements and checks them against the limits.
 func (h *healRun) judge() error {
@@ -323,7 +293,7 @@ func (h *healRun) judge() error {
 	limit := maxHealTime + 2*h.block // Some missing samples are only detected when their block is written.
 	h.Require(h.within >= 0, "all stores have all samples: %s", within)
 	h.RequireInTime(h.within <= limit, "the repair takes at most %v", limit)
-	h.judgeLatency(phases)
+	h.judgeLatency(phases, h.meter.Compactions())
 	refused, memory := 0, int64(0)
 	for _, p := range phases[1:] {
 		memory = max(memory, p.Memory)

@@ -42,6 +42,9 @@ func (p *Phase) P99() time.Duration { return p.Writes.Quantile(0.99).Round(100 *
 // CPU is the key in Phase.Used for CPU time in seconds.
 const CPU = "CPU"
 
+// headCompactions is the key in Phase.Used for head compactions. Evictions of moved series do not count.
+const headCompactions = "head compactions"
+
 // counted lists the metrics that show the cost of moving slots and of repair, and maps
 // each to its key in Phase.Used.
 var counted = map[string]string{
@@ -58,6 +61,7 @@ var counted = map[string]string{
 	`muster_ingest_shares_sent_total`:                            "shares sent",
 	`muster_tsdb_late_samples_total`:                             "out of order",
 	`muster_repair_samples_total`:                                "fetched from replicas",
+	`muster_tsdb_cuts_total`:                                     headCompactions,
 }
 
 // Meter measures write latency, throughput and the nodes' resource usage, separately for each phase
@@ -75,13 +79,15 @@ type Meter struct {
 	// their totals from the node's earlier processes, so that counts survive restarts.
 	now, before  map[string]map[string]float64
 	most, memory int64
+	scraped      map[string]time.Time // start of each node's last successful scrape
+	compactions  Periods
 }
 
 // NewMeter returns a meter for the cluster. The load may be nil.
 func (r *Run) NewMeter(l *load.Load) *Meter {
 	return &Meter{
 		run: r, load: l, nodes: slices.Clone(r.Fleet.Nodes), series: map[string]int64{},
-		now: map[string]map[string]float64{}, before: map[string]map[string]float64{},
+		now: map[string]map[string]float64{}, before: map[string]map[string]float64{}, scraped: map[string]time.Time{},
 	}
 }
 
@@ -150,6 +156,7 @@ func (m *Meter) Look(ctx context.Context) map[string]map[string]float64 {
 	m.looks.Lock()
 	defer m.looks.Unlock()
 	for _, n := range m.all() {
+		began := time.Now()
 		counts, series, err := countersOf(ctx, n)
 		if err != nil {
 			continue
@@ -163,7 +170,11 @@ func (m *Meter) Look(ctx context.Context) map[string]map[string]float64 {
 				m.before[n.Name][k] += last
 			}
 		}
+		if last, ok := m.now[n.Name]; ok && counts[headCompactions] > last[headCompactions] {
+			m.compactions = append(m.compactions, Period{Began: m.scraped[n.Name], Ended: time.Now()})
+		}
 		m.now[n.Name] = counts
+		m.scraped[n.Name] = began
 		if slices.Contains(m.nodes, n) {
 			m.series[n.Name] = series
 		}
@@ -180,6 +191,13 @@ func (m *Meter) Look(ctx context.Context) map[string]map[string]float64 {
 		}
 	}
 	return out
+}
+
+// Compactions returns the periods between two scrapes of a node in which it compacted a head.
+func (m *Meter) Compactions() Periods {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.Clone(m.compactions)
 }
 
 func countersOf(ctx context.Context, n *fleet.Node) (counts map[string]float64, series int64, err error) {
