@@ -102,9 +102,12 @@ func TestPushingAValueWithCurlAsTheManualSays(t *testing.T) {
 func TestPushingAValueWithPromtoolAsTheManualSays(t *testing.T) {
 	t.Parallel()
 	testkit.Long(t)
+	if testkit.Race {
+		t.Skip("runs in make test-all, because an old promtool would leave the whole race part as not run")
+	}
 	help, err := exec.CommandContext(t.Context(), testkit.Program(t, "promtool"), "push", "metrics", "--help").CombinedOutput()
 	if err != nil {
-		testkit.NotRun(t, "promtool is older than 2.46")
+		testkit.NotRun(t, "promtool 2.46 or later")
 	}
 	path := ""
 	if !strings.Contains(string(help), "--remote-write.path") {
