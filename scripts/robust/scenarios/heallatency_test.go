@@ -52,11 +52,15 @@ func TestHealComparesWritesDuringAndBetweenCompactionsSeparately(t *testing.T) {
 		{"a compaction takes more of a phase", rare, usual, ""},
 		{"a phase has no compaction", usual, timedPhase{between: 8 * ms}, ""},
 		{
-			"repair slows writes less than a compaction does", usual, timedPhase{compacting: 20, during: 40 * ms, between: 13 * ms},
+			"repair slows writes less than a compaction does",
+			usual,
+			timedPhase{compacting: 20, during: 40 * ms, between: 13 * ms},
 			"between store checks and head compactions in phase healing",
 		},
 		{
-			"repair slows writes during a compaction", usual, timedPhase{compacting: 20, during: 121 * ms, between: 8 * ms},
+			"repair slows writes during a compaction",
+			usual,
+			timedPhase{compacting: 20, during: 121 * ms, between: 8 * ms},
 			"during head compactions in phase healing",
 		},
 	} {
