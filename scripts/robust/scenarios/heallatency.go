@@ -47,17 +47,7 @@ func (h *healRun) judgeWithCompactions(phases []testbed.Phase, compactions testb
 		during[i].Writes, between[i].Writes = compactions.Split(p.Writes)
 	}
 	h.judgeAgainstBaseline(between, "between store checks and head compactions")
-
-	// The baseline has only about 150 such writes, so its p99 varies too much for maxHealP99.
-	before := during[0].P99()
-	for _, p := range during[1:] {
-		if len(p.Writes) == 0 {
-			continue
-		}
-		took := p.P99()
-		h.RequireInTime(took <= maxChangeP99*before, "p99 of writes during head compactions in phase %s: %v, at most %v times the baseline of %v",
-			p.Name, took, maxChangeP99, before)
-	}
+	h.judgeAgainstBaseline(during, "during head compactions")
 }
 
 func (h *healRun) judgeLikeGrowth(phases []testbed.Phase) {

@@ -60,7 +60,7 @@ func TestHealComparesWritesDuringAndBetweenCompactionsSeparately(t *testing.T) {
 		{
 			"repair slows writes during a compaction",
 			usual,
-			timedPhase{compacting: 20, during: 121 * ms, between: 8 * ms},
+			timedPhase{compacting: 20, during: 61 * ms, between: 8 * ms},
 			"during head compactions in phase healing",
 		},
 	} {
