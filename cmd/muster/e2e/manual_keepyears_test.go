@@ -102,10 +102,10 @@ func TestPushingAValueWithCurlAsTheManualSays(t *testing.T) {
 func TestPushingAValueWithPromtoolAsTheManualSays(t *testing.T) {
 	t.Parallel()
 	testkit.Long(t)
-	help, err := exec.CommandContext(t.Context(), testkit.Program(t, "promtool"), "push", "metrics", "--help").CombinedOutput()
-	if err != nil && testkit.Race {
-		t.Skip("promtool is older than 2.46, which make test-all reports")
+	if testkit.Race {
+		t.Skip("runs in make test-all, because an old promtool would leave the whole race part as not run")
 	}
+	help, err := exec.CommandContext(t.Context(), testkit.Program(t, "promtool"), "push", "metrics", "--help").CombinedOutput()
 	if err != nil {
 		testkit.NotRun(t, "promtool 2.46 or later")
 	}
