@@ -113,6 +113,8 @@ func (f facts) decide(held *clusterpb.BucketClaim) *clusterpb.BucketClaim {
 		f.observe(next, listingText(f.upgrade().ListedMs))
 	case !isProvisional(next) && f.listing != nil && f.listing.Instance != next.GetInstance() && suspect:
 		f.observe(next, listingText(f.listing.ListedMs))
+	case f.listing == nil && strings.HasPrefix(next.GetOther().GetRenewal(), listingPrefix):
+		// A missing or corrupt catalogue does not show that its writer has stopped.
 	case f.record != nil:
 		next.Other = nil
 	}

@@ -49,3 +49,29 @@ func TestOnlyAnUpgradeFromAReleaseWithoutClaimsDelaysDestruction(t *testing.T) {
 		require.NotNil(t, f.decide(f.decide(next)).GetOther(), "%s: a catalogue of 0.6.0 that is already replaced", name)
 	}
 }
+
+func TestACloneDoesNotForgetTheOriginalWithoutItsCatalogue(t *testing.T) {
+	const now = 1e10
+	f := facts{now: now, listing: &catalogue.Header{ListedMs: now - 5000}}
+	held := f.decide(nil)
+	held.Counter = 2
+	f.record = &record{Instance: held.GetInstance(), Counter: 1}
+	f.listing = &catalogue.Header{ListedMs: now}
+	seen := f.decide(held)
+	require.NotNil(t, seen.GetOther())
+
+	f.listing = nil
+	waiting := f.decide(seen)
+	require.Equal(t, seen.GetOther().String(), waiting.GetOther().String())
+
+	f.listing = &catalogue.Header{ListedMs: now + 5000}
+	contested := f.decide(waiting)
+	require.True(t, contested.GetOther().GetAlive())
+
+	f.listing = nil
+	f.now += silence.Milliseconds()
+	require.True(t, f.decide(contested).GetOther().GetAlive())
+	resumed := f.decide(waiting)
+	require.Nil(t, resumed.GetOther(), "the wait for a silent original ends")
+	require.Equal(t, f.now, resumed.GetResumedMs())
+}

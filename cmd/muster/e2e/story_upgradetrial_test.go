@@ -1,9 +1,10 @@
 package e2e
 
 import (
-	"bytes"
 	"compress/gzip"
 	"encoding/json"
+	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"testing"
@@ -13,18 +14,23 @@ import (
 
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// writeOldCatalogue writes a catalogue without an instance, as release 0.6.0 does.
+func (b *historyBed) clusterID() string { return b.nodes[0].node.Cluster.State().Cluster().GetId() }
+
+func (b *historyBed) catalogueFile() string {
+	return filepath.Join(b.bucket, "muster", "catalogue", b.clusterID()+".json.gz")
+}
+
+// writeOldCatalogue atomically writes a catalogue without an instance, as release 0.6.0 does.
 func (b *historyBed) writeOldCatalogue() {
-	cluster := b.nodes[0].node.Cluster.State().Cluster().GetId()
-	var data bytes.Buffer
-	zipped := gzip.NewWriter(&data)
-	require.NoError(b.t, json.NewEncoder(zipped).Encode(catalogue.Header{Version: 1, Cluster: cluster, ListedMs: time.Now().UnixMilli()}))
-	require.NoError(b.t, zipped.Close())
-	dir := filepath.Join(b.bucket, "muster", "catalogue")
-	require.NoError(b.t, os.MkdirAll(dir, 0o700))
-	require.NoError(b.t, os.WriteFile(filepath.Join(dir, cluster+".json.gz"), data.Bytes(), 0o600))
+	require.NoError(b.t, os.MkdirAll(filepath.Dir(b.catalogueFile()), 0o700))
+	require.NoError(b.t, durable.Replace(b.catalogueFile(), func(w io.Writer) error {
+		zipped := gzip.NewWriter(w)
+		header := catalogue.Header{Version: 1, Cluster: b.clusterID(), ListedMs: time.Now().UnixMilli()}
+		return errors.Join(json.NewEncoder(zipped).Encode(header), zipped.Close())
+	}))
 }
 
 func TestAFirstClaimWaitsForTheNextCatalogueOfAnOldRelease(t *testing.T) {
@@ -35,6 +41,17 @@ func TestAFirstClaimWaitsForTheNextCatalogueOfAnOldRelease(t *testing.T) {
 				time.Sleep(15 * time.Minute)
 			}
 			require.Zero(b.t, b.marks())
+			require.Contains(b.t, b.alarms(0), "has been using it")
+		},
+		"a clone whose original has a corrupt catalogue": func(b *historyBed) {
+			b.writeOldCatalogue()
+			time.Sleep(10 * time.Minute)
+			require.NoError(b.t, os.Truncate(b.catalogueFile(), 0))
+			time.Sleep(10 * time.Minute)
+			require.Zero(b.t, b.marks())
+			require.Contains(b.t, b.alarms(0), "may still run")
+			b.writeOldCatalogue()
+			time.Sleep(time.Minute)
 			require.Contains(b.t, b.alarms(0), "has been using it")
 		},
 		"an upgrade": func(b *historyBed) {
