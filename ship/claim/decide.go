@@ -53,9 +53,12 @@ func firstInstance(c *clusterpb.Cluster) int64 {
 	return max(c.GetCreatedMs(), lastRecovery(c).GetTimeMs(), 1)
 }
 
+// isListing reports whether a renewal is a catalogue.
+func isListing(renewal string) bool { return strings.HasPrefix(renewal, listingPrefix) }
+
 // watchesListing reports whether another instance may show itself only by its catalogue.
 func watchesListing(c *clusterpb.BucketClaim) bool {
-	return c.GetOther() != nil || strings.HasPrefix(c.GetReplaces(), listingPrefix)
+	return c.GetOther() != nil || isListing(c.GetReplaces())
 }
 
 // isRestored reports whether the control state has been recovered, copied or rolled back since it made a claim.
@@ -113,7 +116,7 @@ func (f facts) decide(held *clusterpb.BucketClaim) *clusterpb.BucketClaim {
 		f.observe(next, listingText(f.upgrade().ListedMs))
 	case !isProvisional(next) && f.listing != nil && f.listing.Instance != next.GetInstance() && suspect:
 		f.observe(next, listingText(f.listing.ListedMs))
-	case f.listing == nil && strings.HasPrefix(next.GetOther().GetRenewal(), listingPrefix):
+	case f.listing == nil && isListing(next.GetOther().GetRenewal()):
 		// A missing or corrupt catalogue does not show that its writer has stopped.
 	case f.record != nil:
 		next.Other = nil
@@ -134,9 +137,14 @@ func (f facts) decide(held *clusterpb.BucketClaim) *clusterpb.BucketClaim {
 // observe notes a renewal by another instance.
 func (f facts) observe(c *clusterpb.BucketClaim, renewal string) {
 	other := c.GetOther()
-	if renewal != c.GetReplaces() && renewal != other.GetRenewal() {
-		c.Other = &clusterpb.OtherInstance{Renewal: renewal, SeenMs: f.now, Alive: other != nil}
+	if renewal == c.GetReplaces() || renewal == other.GetRenewal() {
+		return
 	}
+	alive := other != nil
+	if isListing(renewal) && !isListing(other.GetRenewal()) {
+		alive = other.GetAlive() // the first catalogue may be older than the record that was seen before it
+	}
+	c.Other = &clusterpb.OtherInstance{Renewal: renewal, SeenMs: f.now, Alive: alive}
 }
 
 func resumesAt(other *clusterpb.OtherInstance) int64 {

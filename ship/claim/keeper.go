@@ -245,7 +245,9 @@ func (k *Keeper) readBucket(ctx context.Context, c *clusterpb.Cluster, last *rea
 		return nil, err
 	}
 	f := facts{record: r.record}
-	if r.record == nil || c.GetBucketClaim() == nil || (watchesListing(c.GetBucketClaim()) && r.record.belongsTo(c.GetBucketClaim())) {
+	held := c.GetBucketClaim()
+	watches := watchesListing(held) || last.claim.GetOther() != nil
+	if r.record == nil || held == nil || (watches && r.record.belongsTo(held)) {
 		f.listing, err = k.cfg.Catalogue.StoredHeader(ctx)
 		if err != nil {
 			return nil, err

@@ -112,3 +112,15 @@ func TestAnUnreadableRecordDoesNotReviveAStoppedPredecessor(t *testing.T) {
 		})
 	}
 }
+
+func TestAPredecessorThatRunsIsNoticedAfterAnUnreadableRecord(t *testing.T) {
+	b := newBed(t)
+	own := b.corruptRecord()
+	require.Error(t, b.poll(b.renewer))
+	require.NoError(t, own.write(t.Context(), b.bucket, b.id(), own))
+	require.ErrorContains(t, b.poll(b.renewer), "may still run")
+	b.writeCatalogue(1)
+	require.ErrorContains(t, b.poll(b.renewer), "has been using it")
+	b.now = b.now.Add(100 * silence)
+	require.ErrorContains(t, b.poll(b.renewer), "has been using it")
+}

@@ -1,7 +1,6 @@
 package claim
 
 import (
-	"strings"
 	"time"
 
 	"github.com/muster-metrics/muster/cluster/state"
@@ -18,7 +17,7 @@ const provisionalPeriod = 7 * 24 * time.Hour
 
 // isProvisional reports whether a claim has replaced a catalogue without a take-over.
 func isProvisional(c *clusterpb.BucketClaim) bool {
-	return strings.HasPrefix(c.GetReplaces(), listingPrefix) && c.GetTakenMs() == 0 && c.GetResumedMs() == 0
+	return isListing(c.GetReplaces()) && c.GetTakenMs() == 0 && c.GetResumedMs() == 0
 }
 
 // listingText describes a catalogue as a renewal. The texts sort by time.
