@@ -61,7 +61,22 @@ func newBucket(name string, log *journal) *bucket {
 // connection is one node's access to a bucket.
 type connection struct {
 	*bucket
-	uploaded sampleSet // see disk
+	uploaded sampleSet // see disk; guarded by bucket.mu while the node runs
+}
+
+// learn adds the samples that the node could know of from a listing at a time.
+func (b connection) learn(listedMs int64) {
+	knowable := b.knowableAt(listedMs)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	maps.Copy(b.uploaded, knowable)
+}
+
+// known returns the sorted samples that the node has uploaded or learned of.
+func (b connection) known() []sample {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.uploaded.sorted()
 }
 
 func (b connection) Upload(ctx context.Context, name string, r io.Reader, _ ...objstore.ObjectUploadOption) error {

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"regexp"
 	"slices"
 	"testing/synctest"
@@ -67,12 +66,12 @@ func (w *world) checkListing(n *node) {
 		w.observe(lossReported, len(losses) > 0)
 	}
 	n.checked = listed
-	maps.Copy(n.uploaded, n.bucket.knowableAt(listed.ListedMs))
+	n.connection().learn(listed.ListedMs)
 	all := w.queryAll(n)
 	w.observe(readFromBucket, len(all.samples) > 0 && all.samples.sorted()[0].atMs < oldestLocal(n))
 	// A warning about one time must not cover for the loss of another.
 	byTime := map[int64]result{}
-	for _, s := range w.lacking(all.samples, n.uploaded.sorted()) {
+	for _, s := range w.lacking(all.samples, n.connection().known()) {
 		one, queried := byTime[s.atMs]
 		if !queried {
 			one = w.query(n, s.atMs, s.atMs)

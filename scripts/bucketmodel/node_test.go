@@ -65,6 +65,8 @@ type node struct {
 	checked    *catalogue.Catalogue
 }
 
+func (n *node) connection() connection { return connection{n.bucket, n.uploaded} }
+
 func (n *node) key() tsdb.Key {
 	return tsdb.Key{Tenant: tenant, Incarnation: n.Cluster.State().Tenant(tenant).GetIncarnation()}
 }
@@ -97,7 +99,7 @@ func (w *world) configOf(n *node) server.Config {
 		BlockDuration: window, ChunkFileBytes: chunkFileBytes, BallastBytes: -1,
 		// The directory only gives the bucket an address.
 		Bucket:     []byte("type: FILESYSTEM\nconfig:\n  directory: " + filepath.Join(w.Dir, n.bucket.name)),
-		WrapBucket: func(objstore.Bucket) objstore.Bucket { return connection{n.bucket, n.uploaded} },
+		WrapBucket: func(objstore.Bucket) objstore.Bucket { return n.connection() },
 	}
 }
 
