@@ -51,7 +51,7 @@ func TestSabotageIsCaught(t *testing.T) {
 			strings.Repeat("drain,", 11) + "drain", "FAILED: rules of tenant .* a for timer started again",
 		},
 		"a copy ignores the claim": {
-			"ship/claim/decide.go", "if renewal != c.GetReplaces() &&", "if false &&",
+			"ship/claim/decide.go", "if renewal == c.GetReplaces() ||", "if true ||",
 			"copy", "FAILED: the copy has marked",
 		},
 		"a vanished block is forgotten": {
