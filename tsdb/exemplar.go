@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/prometheus/common/model"
@@ -66,6 +67,9 @@ func (e *engine) appendExemplars(ctx context.Context, share ExemplarShare, out [
 	if err := e.commit(p.app); err != nil {
 		return err
 	}
+	if err := p.refuseDropped(ctx); err != nil {
+		return err
+	}
 	window := e.ooo.width()
 	for _, g := range p.sent {
 		var fresh bool
@@ -92,8 +96,9 @@ type exemplarPass struct {
 // sentExemplar is an exemplar together with its position in the share.
 type sentExemplar struct {
 	exemplar.Exemplar
-	series uint64 // hash of the series labels
-	i      int    // index in the share
+	of     labels.Labels // the series labels
+	series uint64        // their hash
+	i      int           // index in the share
 }
 
 // series appends the exemplars of the share's current series.
@@ -111,7 +116,7 @@ func (p *exemplarPass) series(share ExemplarShare) {
 	if ref == 0 && p.refs != nil {
 		ref, _ = p.refs.GetRef(ls, ls.Hash())
 	}
-	if ref == 0 || p.sink == nil {
+	if ref == 0 || p.refs == nil || p.sink == nil {
 		p.setOutcome(list, SeriesLimit)
 		return
 	}
@@ -144,10 +149,49 @@ func (p *exemplarPass) series(share ExemplarShare) {
 	}
 	for _, g := range list {
 		if p.out[g.i] != BadLabels {
+			g.of = ls
 			g.series = hash
 			p.sent = append(p.sent, g)
 		}
 	}
+}
+
+// refuseDropped refuses the exemplars that the commit has silently dropped, because a head compaction had removed
+// their series. The series may also have left just after the commit, so the exemplar buffer decides.
+func (p *exemplarPass) refuseDropped(ctx context.Context) error {
+	type key struct {
+		series uint64
+		order  exemplarOrder
+	}
+	doubtful := map[key][]int{}
+	mint, maxt := int64(math.MaxInt64), int64(math.MinInt64)
+	for _, g := range p.sent {
+		if ref, _ := p.refs.GetRef(g.of, g.series); ref == 0 && p.out[g.i] == Stored {
+			k := key{g.series, orderOf(g.Exemplar)}
+			doubtful[k] = append(doubtful[k], g.i)
+			mint = min(mint, g.Ts)
+			maxt = max(maxt, g.Ts)
+		}
+	}
+	if len(doubtful) == 0 {
+		return nil
+	}
+	found, err := p.engine.selectExemplars(ctx, mint, maxt, []*labels.Matcher{everySeries})
+	if err != nil {
+		return err
+	}
+	for _, series := range found {
+		for _, held := range series.Exemplars {
+			delete(doubtful, key{series.SeriesLabels.Hash(), orderOf(held)})
+		}
+	}
+	for _, dropped := range doubtful {
+		for _, i := range dropped {
+			p.out[i] = SeriesLimit
+		}
+	}
+	p.sent = slices.DeleteFunc(p.sent, func(g sentExemplar) bool { return p.out[g.i] == SeriesLimit })
+	return nil
 }
 
 // collect returns copies of the current series' exemplars. Exemplars with invalid labels are marked
@@ -171,7 +215,7 @@ func (p *exemplarPass) collect(share ExemplarShare) (list []sentExemplar) {
 				continue
 			}
 		}
-		list = append(list, sentExemplar{exemplar.Exemplar{Labels: ls, Value: v, Ts: t, HasTs: true}, 0, p.i})
+		list = append(list, sentExemplar{Exemplar: exemplar.Exemplar{Labels: ls, Value: v, Ts: t, HasTs: true}, i: p.i})
 		p.i++
 	}
 	return list
@@ -206,15 +250,19 @@ func (d *DB) Exemplars(ctx context.Context, key Key, mint, maxt int64, selectors
 		return nil, err
 	}
 	defer t.release(e)
-	q, err := e.db.ExemplarQuerier(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("query exemplars: %w", err)
-	}
-	found, err := q.Select(mint, maxt, selectors...)
+	found, err := e.selectExemplars(ctx, mint, maxt, selectors...)
 	if err != nil {
 		return nil, fmt.Errorf("query exemplars: %w", err)
 	}
 	return d.cfg.Deletions(key).Exemplars(t.erasure.hiddenExemplars().Exemplars(found)), nil
+}
+
+func (e *engine) selectExemplars(ctx context.Context, mint, maxt int64, selectors ...[]*labels.Matcher) ([]exemplar.QueryResult, error) {
+	q, err := e.db.ExemplarQuerier(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return q.Select(mint, maxt, selectors...)
 }
 
 // openForRead opens the tenant's engine for reading; the caller must release it. If the tenant has

@@ -6,6 +6,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -156,6 +157,41 @@ func TestADroppedExemplarIsNotCalledStored(t *testing.T) {
 	expectExemplars(t, db, "m", fmt.Sprintf("a@%d=1 between@%d=2 b@%d=2", at, at+5, at+10))
 }
 
+// endingShare calls a function after its last series, which is before the commit.
+type endingShare struct {
+	*exemplars
+	end func()
+}
+
+func (x endingShare) Next() bool {
+	more := x.exemplars.Next()
+	if !more {
+		x.end()
+	}
+	return more
+}
+
+func TestAnExemplarIsRefusedIfItsSeriesLeavesTheHeadBeforeTheCommit(t *testing.T) {
+	db := openDB(t)
+	at := start.UnixMilli()
+	m, n := metric("m"), metric("n")
+	mustStore(t, db, series{m, []sample{{at, 1}}}, series{n, []sample{{at + 10, 1}}})
+	expect(t, mark(t, db, exemplarsOf(m, trace("a", at, 1))), Stored)
+	head := engineOf(t, db).db.Head()
+	share := endingShare{
+		exemplars: exemplarsOf(m, trace("a", at, 1), trace("b", at+1, 2)).and(n, trace("c", at, 3)),
+		end:       func() { require.NoError(t, head.Truncate(at+5)) },
+	}
+	out := make([]Outcome, 3)
+	require.NoError(t, db.AppendExemplars(t.Context(), acme, share, out))
+	expectExemplars(t, db, "m", fmt.Sprintf("a@%d=1", at))
+	expect(t, out, Stored, SeriesLimit, Stored)
+
+	mustStore(t, db, series{m, []sample{{at + 11, 1}}})
+	expect(t, mark(t, db, exemplarsOf(m, trace("b", at+1, 2))), Stored)
+	expectExemplars(t, db, "m", fmt.Sprintf("a@%d=1 b@%d=2", at, at+1))
+}
+
 func TestTheRingGrowsToTheLimitAndKeepsTheNewest(t *testing.T) {
 	cfg := Config{Dir: t.TempDir(), MinFree: -1}
 	db := reopenDB(t, cfg)
@@ -240,12 +276,28 @@ func TestTheRingGrowsDuringReadsAndCuts(t *testing.T) {
 			}
 		}
 	})
+	newest := at + 1000
+	storeNext := func() {
+		newest++
+		mustStore(t, db, series{m, []sample{{newest, 1}}})
+	}
 	for i := range int64(300) {
-		mustStore(t, db, series{m, []sample{{at + 1000 + i, 1}}})
-		if i == 150 {
+		storeNext()
+		switch i {
+		case 100:
+			require.NoError(t, db.Cut(ctx, acme))
+		case 150:
 			mustStore(t, db, series{m, []sample{{at - 1000, 1}}}) // this old sample enables out-of-order ingestion
 		}
-		expect(t, mark(t, db, exemplarsOf(m, trace("x", at+i, 1), trace("y", at+i, 2))), Stored, Stored)
+		send := func() []Outcome { return mark(t, db, exemplarsOf(m, trace("x", at+i, 1), trace("y", at+i, 2))) }
+		got := send()
+		// A compaction between the sample and its exemplars removes the series, which exemplars do not create.
+		for slices.Contains(got, SeriesLimit) {
+			testkit.Until(t, "the refused series has left the head", func() bool { return engineOf(t, db).db.Head().NumSeries() == 0 })
+			storeNext()
+			got = send()
+		}
+		expect(t, got, Stored, Stored)
 	}
 	stop()
 	others.Wait()

@@ -67,11 +67,7 @@ func (r *exemplarRing) shrink(e *engine) error {
 	if r.size == 0 {
 		return nil
 	}
-	q, err := e.db.ExemplarQuerier(context.Background())
-	if err != nil {
-		return fmt.Errorf("count exemplars: %w", err)
-	}
-	all, err := q.Select(math.MinInt64, math.MaxInt64, []*labels.Matcher{everySeries})
+	all, err := e.selectExemplars(context.Background(), math.MinInt64, math.MaxInt64, []*labels.Matcher{everySeries})
 	if err != nil {
 		return fmt.Errorf("count exemplars: %w", err)
 	}
