@@ -159,16 +159,12 @@ func (p *exemplarPass) series(share ExemplarShare) {
 // refuseDropped refuses the exemplars that the commit has silently dropped, because a head compaction had removed
 // their series. The series may also have left just after the commit, so the exemplar buffer decides.
 func (p *exemplarPass) refuseDropped(ctx context.Context) error {
-	type key struct {
-		series uint64
-		order  exemplarOrder
-	}
-	doubtful := map[key][]int{}
+	doubtful := map[exemplarID][]int{}
 	mint, maxt := int64(math.MaxInt64), int64(math.MinInt64)
 	for _, g := range p.sent {
 		if ref, _ := p.refs.GetRef(g.of, g.series); ref == 0 && p.out[g.i] == Stored {
-			k := key{g.series, orderOf(g.Exemplar)}
-			doubtful[k] = append(doubtful[k], g.i)
+			id := orderOf(g.Exemplar).id(g.series)
+			doubtful[id] = append(doubtful[id], g.i)
 			mint = min(mint, g.Ts)
 			maxt = max(maxt, g.Ts)
 		}
@@ -182,7 +178,7 @@ func (p *exemplarPass) refuseDropped(ctx context.Context) error {
 	}
 	for _, series := range found {
 		for _, held := range series.Exemplars {
-			delete(doubtful, key{series.SeriesLabels.Hash(), orderOf(held)})
+			delete(doubtful, orderOf(held).id(series.SeriesLabels.Hash()))
 		}
 	}
 	for _, dropped := range doubtful {

@@ -192,6 +192,28 @@ func TestAnExemplarIsRefusedIfItsSeriesLeavesTheHeadBeforeTheCommit(t *testing.T
 	expectExemplars(t, db, "m", fmt.Sprintf("a@%d=1 b@%d=2", at, at+1))
 }
 
+func TestAStoredExemplarIsNotRefusedWhenItsSeriesLeavesTheHead(t *testing.T) {
+	for _, value := range []float64{1, math.Inf(1), math.NaN()} {
+		t.Run(fmt.Sprint(value), func(t *testing.T) {
+			db := openDB(t)
+			at := start.UnixMilli()
+			m := metric("m")
+			mustStore(t, db, series{m, []sample{{at, 1}}}, series{metric("n"), []sample{{at + 10, 1}}})
+			expect(t, mark(t, db, exemplarsOf(m, trace("a", at, value))), Stored)
+			head := engineOf(t, db).db.Head()
+			retry := endingShare{
+				exemplars: exemplarsOf(m, trace("a", at, value)),
+				end:       func() { require.NoError(t, head.Truncate(at+5)) },
+			}
+			out := make([]Outcome, 1)
+			require.NoError(t, db.AppendExemplars(t.Context(), acme, retry, out))
+			require.EqualValues(t, 1, head.NumSeries())
+			expectExemplars(t, db, "m", fmt.Sprintf("a@%d=%v", at, value))
+			expect(t, out, Stored)
+		})
+	}
+}
+
 func TestTheRingGrowsToTheLimitAndKeepsTheNewest(t *testing.T) {
 	cfg := Config{Dir: t.TempDir(), MinFree: -1}
 	db := reopenDB(t, cfg)

@@ -30,6 +30,13 @@ func (o exemplarOrder) compare(p exemplarOrder) int {
 	return cmp.Or(cmp.Compare(o.t, p.t), cmp.Compare(o.value, p.value), cmp.Compare(o.hash, p.hash))
 }
 
+// exemplarID identifies an exemplar of a series. It is equal to itself also if the value is NaN.
+type exemplarID [4]uint64
+
+func (o exemplarOrder) id(series uint64) exemplarID {
+	return exemplarID{series, uint64(o.t), math.Float64bits(o.value), o.hash}
+}
+
 func newTakenExemplars() takenExemplars { return takenExemplars{seed: maphash.MakeSeed()} }
 
 // take returns the outcome of an exemplar: Stored if it is stored now or was stored before,
@@ -37,7 +44,7 @@ func newTakenExemplars() takenExemplars { return takenExemplars{seed: maphash.Ma
 // the commit. The window argument limits how far, in milliseconds, an exemplar may lag behind the
 // newest exemplar of its series. The boolean result is true if the exemplar was newly stored.
 func (x *takenExemplars) take(series uint64, e exemplarOrder, accepted bool, window int64) (o Outcome, fresh bool) {
-	exact := maphash.Comparable(x.seed, [4]uint64{series, uint64(e.t), math.Float64bits(e.value), e.hash})
+	exact := maphash.Comparable(x.seed, e.id(series))
 	at := maphash.Comparable(x.seed, [2]uint64{series, uint64(e.t)})
 	if x.known.has(exact) {
 		return Stored, false
