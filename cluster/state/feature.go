@@ -153,6 +153,10 @@ const (
 	NamedTemplates Feature = 10
 	// IgnoredRuleFields lets rule files have fields of vmalert that have no effect. An older node cannot decode them.
 	IgnoredRuleFields Feature = 10
+	// Journal lets a node make writes durable through its journal. An older node would not replay it after a rollback.
+	Journal Feature = 11
+	// SafeDefaults enables the setting trusted_networks, and makes fsync the default durability.
+	SafeDefaults Feature = 11
 )
 
 // Supports reports whether the cluster version enables the feature.

@@ -15,7 +15,7 @@ import (
 // log.
 const (
 	OldestVersion = 1
-	NewestVersion = 10
+	NewestVersion = 11
 )
 
 // ErrClusterVersion means that a control state or a command requires a cluster version that this
