@@ -7,4 +7,3 @@ scrape_configs:
 remote_write:
   - url: http://10.0.0.1:19291/api/v1/receive
     authorization: {credentials_file: team-a.token}
-    queue_config: {retry_on_http_429: true}

@@ -82,7 +82,7 @@ func senderConfig(address string, targets int, servers []*server) string {
 	b.WriteString("remote_write:\n")
 	for _, s := range servers {
 		fmt.Fprintf(&b, "- url: %s\n", s.targets[0].URL)
-		b.WriteString("  queue_config: {max_samples_per_send: 2000, capacity: 10000, retry_on_http_429: true}\n")
+		b.WriteString("  queue_config: {max_samples_per_send: 2000, capacity: 10000}\n")
 	}
 	return b.String()
 }

@@ -82,21 +82,17 @@ func onSameNode(c *cli.Context, command string) string {
 	return command
 }
 
-// retryAfter429 is the Prometheus configuration line that enables retries on HTTP 429. Without it,
-// Prometheus drops rate-limited samples.
-const retryAfter429 = "      queue_config: {retry_on_http_429: true}\n"
-
 // senderHint prints how to configure Prometheus to send samples as a newly created tenant.
 func (s stdio) senderHint(c *cli.Context, tenant string) {
 	if settings, _ := fetch[map[string]any](c, settingsPath); settings["tenant_auth"] == "header" {
 		s.notef("Next, configure Prometheus:\n")
-		s.notef("  remote_write:\n    - %s      headers: {THANOS-TENANT: %q}\n%s", writeTarget(c), tenant, retryAfter429)
+		s.notef("  remote_write:\n    - %s      headers: {THANOS-TENANT: %q}\n", writeTarget(c), tenant)
 		return
 	}
 	file := shell.Word(tenant + ".token")
 	s.notef("Next, create a token and configure Prometheus:\n")
 	s.notef("  %s > %s\n", onSameNode(c, "muster tenant token create "+tenant), file)
-	s.notef("  remote_write:\n    - %s      authorization: {credentials_file: %s}\n%s", writeTarget(c), file, retryAfter429)
+	s.notef("  remote_write:\n    - %s      authorization: {credentials_file: %s}\n", writeTarget(c), file)
 }
 
 // writeTarget returns the lines of a remote_write entry that connect to an active member, or to a placeholder if

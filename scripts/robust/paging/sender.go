@@ -28,7 +28,7 @@ scrape_configs: [{job_name: app, static_configs: [{targets: [%q]}]}]
 remote_write:
 - url: %s/api/v1/receive
   remote_timeout: 10s
-  queue_config: {retry_on_http_429: true, max_samples_per_send: 100, batch_send_deadline: 1s}
+  queue_config: {max_samples_per_send: 100, batch_send_deadline: 1s}
   metadata_config: {send: false}
   write_relabel_configs: [{action: keep, source_labels: [__name__], regex: 'up|broken|work_total'}]
 `

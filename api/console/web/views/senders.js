@@ -74,8 +74,7 @@ const snippets = {
     # protobuf_message: io.prometheus.write.v2.Request  # remote write 2.0, for Prometheus 3
     ${byToken ? `authorization: {credentials_file: ${quoted(tenant + '.token')}}` : `headers: {THANOS-TENANT: ${quoted(tenant)}}`}
     send_exemplars: true
-    send_native_histograms: true
-    queue_config: {retry_on_http_429: true}`,
+    send_native_histograms: true`,
   otlp: (url, tenant, byToken) => `exporters:
   otlp_http:
     metrics_endpoint: ${url.replace(/receive$/, 'otlp/v1/metrics')}
