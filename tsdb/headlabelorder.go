@@ -74,7 +74,7 @@ func progressSteps(ctx context.Context) func() {
 
 // SortedPostings implements promtsdb.IndexReader. The result may include series that the head has
 // dropped.
-func (ix orderedIndex) SortedPostings(p index.Postings) index.Postings {
+func (ix orderedIndex) SortedPostings(ctx context.Context, p index.Postings) index.Postings {
 	refs, err := expand(p, ix.series)
 	if err != nil {
 		return index.ErrPostings(err)
@@ -85,7 +85,7 @@ func (ix orderedIndex) SortedPostings(p index.Postings) index.Postings {
 		sorted = ix.order.update(ix, known).sort(refs)
 	}
 	if sorted == nil {
-		return ix.IndexReader.SortedPostings(index.NewListPostings(refs))
+		return ix.IndexReader.SortedPostings(ctx, index.NewListPostings(refs))
 	}
 	return index.NewListPostings(sorted)
 }

@@ -32,7 +32,7 @@ func TestTheRememberedOrderIsThatOfTheLabels(t *testing.T) {
 		defer ix.Close()
 		p, err := promtsdb.PostingsForMatchers(t.Context(), ix, m)
 		require.NoError(t, err)
-		refs, err := index.ExpandPostings(ix.SortedPostings(p))
+		refs, err := index.ExpandPostings(ix.SortedPostings(t.Context(), p))
 		require.NoError(t, err)
 		require.NotEmpty(t, refs)
 		return refs

@@ -61,7 +61,7 @@ func (q *headQuerier) selectStored(ctx context.Context, sorted bool, hints *stor
 	}
 	s := &storedSet{q: q, head: reader, indexes: reader.indexes[:indexes], refs: refs}
 	if sorted {
-		s.refs = orderedIndex{reader.indexes[0], &q.reads.order, head.NumSeries(), progressSteps(ctx)}.SortedPostings(refs)
+		s.refs = orderedIndex{reader.indexes[0], &q.reads.order, head.NumSeries(), progressSteps(ctx)}.SortedPostings(ctx, refs)
 		s.ahead = newReadAhead(ctx, s.refs, hints.Func != "series")
 	}
 	return s
