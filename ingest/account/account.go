@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"net/http"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -37,6 +38,8 @@ type Account struct {
 	log      rejectionLog
 	senders  *senderTable
 	totals   totals
+
+	untrustedMu sync.Mutex // makes the check of maxUntrusted and the addition one step
 
 	unpromoted unpromotedLog
 	deltas     exampleLog

@@ -34,6 +34,7 @@ type metrics struct {
 	metadata         *prometheus.CounterVec
 	overRate         *prometheus.CounterVec
 	throttled        *prometheus.CounterVec
+	untrusted        prometheus.Counter
 	waits            *prometheus.CounterVec
 	grouped          *prometheus.CounterVec
 
@@ -87,6 +88,9 @@ func (m *metrics) registerRequests(f promauto.Factory) {
 	m.throttled = f.NewCounterVec(prometheus.CounterOpts{
 		Name: "muster_ingest_requests_throttled_total", Help: "Write requests that got 503 because their tenant is throttled. They are also counted in http_requests_total.",
 	}, []string{"tenant"})
+	m.untrusted = f.NewCounter(prometheus.CounterOpts{
+		Name: "muster_ingest_requests_untrusted_total", Help: "Write requests that got 503 because their address is not trusted. They are not counted in http_requests_total.",
+	})
 	m.waits = f.NewCounterVec(prometheus.CounterOpts{
 		Name: "muster_ha_waiting_requests_total", Help: "Write requests from HA standby senders that were asked to retry later (503). They are not failures and are not counted in http_requests_total.",
 	}, []string{"tenant"})
