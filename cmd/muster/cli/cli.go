@@ -121,13 +121,22 @@ GLOBAL OPTIONS:
 
 // prepare overrides two urfave/cli defaults for every command: the "help" subcommand, which would
 // shadow an argument named "help", and printing usage errors to stdout. It also adds
-// the warnings about flags.
+// beforeCommand.
 func prepare(commands []*cli.Command) {
 	for _, c := range commands {
-		c.HideHelpCommand, c.OnUsageError, c.Before = true, onUsageError, warnOfFlags
+		c.HideHelpCommand, c.OnUsageError, c.Before = true, onUsageError, beforeCommand
 		c.CustomHelpTemplate = cli.SubcommandHelpTemplate + globalFlagsHint
 		prepare(c.Subcommands)
 	}
+}
+
+// beforeCommand runs before each command, and before each of the groups that contain it.
+func beforeCommand(c *cli.Context) error {
+	if !strings.HasSuffix(typedFlagsOf(c).path, " "+c.Command.Name) {
+		return nil
+	}
+	warnOfFlags(c)
+	return protectSecretOutput(c)
 }
 
 func versionCommand(std stdio) *cli.Command {

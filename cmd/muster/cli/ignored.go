@@ -71,12 +71,11 @@ func warnOfRepeatedKey(c *cli.Context, key string) {
 }
 
 // warnOfFlags warns of ignored flags and suspect durations before each command. The server logs the warnings instead.
-func warnOfFlags(c *cli.Context) error {
-	if path := typedFlagsOf(c).path; path != "muster server" && strings.HasSuffix(path, " "+c.Command.Name) {
+func warnOfFlags(c *cli.Context) {
+	if typedFlagsOf(c).path != "muster server" {
 		warn(c, ignoredFlags(c)...)
 		warn(c, durationWarnings(c)...)
 	}
-	return nil
 }
 
 // ignoredFlags describes each flag whose value the command does not use. It omits the values,

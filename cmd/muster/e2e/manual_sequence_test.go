@@ -68,6 +68,7 @@ func (j *journey) local(text string) string {
 	return strings.NewReplacer(
 		"localhost:19291", j.nodes[0].cfg.Write, "10.0.0.9:19291", j.plain, "10.0.0.9:19443", j.secure, "IP:10.0.0", "IP:"+j.net,
 		"localhost:9090", j.prom.address, "/etc/muster", j.prom.home, "old/", j.file("old"), "targets.yml", j.file("targets.yml"),
+		"chown prometheus", "chown "+strconv.Itoa(os.Geteuid()),
 	).Replace(text)
 }
 
