@@ -39,7 +39,7 @@ func newPromSender(t *testing.T, tenant string, flush time.Duration) *promSender
 	t.Helper()
 	dir, reg, log := t.TempDir(), prometheus.NewRegistry(), testLog(t, 0)
 	s := &promSender{t: t, tenant: tenant, reg: reg}
-	s.queues = remote.NewStorage(log, reg, func() (int64, error) { return 0, nil }, dir, flush, idleScrapes{}, false)
+	s.queues = remote.NewStorage(log, reg, func() (int64, error) { return 0, nil }, dir, flush, idleScrapes{}, false, false, false)
 	var err error
 	s.db, err = agent.Open(log, reg, s.queues, dir, agent.DefaultOptions())
 	require.NoError(t, err)

@@ -185,7 +185,7 @@ remote_write:
 `, b.nodes[i].cfg.Write, message, tenant), testLog(b.t, i))
 	require.NoError(b.t, err)
 	dir, reg := b.t.TempDir(), prometheus.NewRegistry()
-	sender := remote.NewStorage(testLog(b.t, i), reg, func() (int64, error) { return 0, nil }, dir, 20*time.Second, idleScrapes{}, false)
+	sender := remote.NewStorage(testLog(b.t, i), reg, func() (int64, error) { return 0, nil }, dir, 20*time.Second, idleScrapes{}, false, false, false)
 	opts := agent.DefaultOptions()
 	opts.EnableSTStorage = true // keep the start timestamps of samples that have them
 	db, err := agent.Open(testLog(b.t, i), reg, sender, dir, opts)
