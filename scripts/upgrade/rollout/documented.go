@@ -91,6 +91,12 @@ var documentedSince = map[string][]string{
 		"snapshot save DIR/k.snapshot", "snapshot restore DIR/k.snapshot --keep-tokens --dry-run",
 		"tenant delete doc-k --now",
 	},
+	"86b2d27": {
+		"tenant create doc-n", "tenant token create doc-n --name sender", "tenant token revoke doc-n sender",
+		"tenant export team-a DIR/daily --start now-2h --max-block-duration 24h",
+		"settings set tenant_defaults.rules.query_offset=1m --dry-run",
+		"tenant delete doc-n --now",
+	},
 }
 
 // transientFields matches the output fields that are present only if there is something to report.

@@ -12,7 +12,7 @@ import (
 
 // releases lists the released commits, oldest first. Later releases must stay compatible with all
 // of them.
-var releases = []string{"d962c6d", "eb409d8", "a312d2c", "373525d", "a43bd5b", "1fe69a2", "28e0249", "799e947"}
+var releases = []string{"d962c6d", "eb409d8", "a312d2c", "373525d", "a43bd5b", "1fe69a2", "28e0249", "799e947", "86b2d27"}
 
 // ErrNoRelease means that this clone does not have the released commits.
 var ErrNoRelease = errors.New("this clone does not have the commits " + strings.Join(releases, ", ") + ": `git fetch --unshallow`, or name a released binary in MUSTER_RELEASED")
