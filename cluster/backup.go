@@ -45,7 +45,7 @@ type RestoreRequest struct {
 	// Prune deletes the tenants and rings that are not in the archive, including the tenants'
 	// samples.
 	Prune bool
-	// KeepTokens leaves the tokens of operators and of existing tenants as they are.
+	// KeepTokens leaves the access settings, and the tokens of operators and of existing tenants, as they are.
 	KeepTokens bool
 	// Confirm must be this cluster's name in order to restore an archive from another cluster.
 	Confirm string

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"log/slog"
 	"time"
 
@@ -38,6 +39,10 @@ type Config struct {
 	Local Local
 	// NewestSample returns the timestamp of the newest sample that this node has stored, or 0. It may be nil.
 	NewestSample func() int64
+	// InitialNetworks are the trusted networks of a cluster that this node creates. Nil selects the default.
+	InitialNetworks []string
+	// UpgradeNetworks collects the public networks that a raise to cluster version 11 must trust. It may be nil.
+	UpgradeNetworks func(context.Context) ([]string, error)
 	// DiskStall returns the age of the oldest unfinished operation on the samples' disk. It may be nil.
 	DiskStall func() time.Duration
 	// Clock is this node's wall clock, which is compared with the other members' clocks. Default

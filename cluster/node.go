@@ -140,6 +140,7 @@ func (n *Node) assemble() {
 	n.Formation = &entry.Formation{
 		Name: name, DataDir: n.cfg.Dir, Version: n.cfg.Version, StoreID: n.cfg.StoreID, Member: n.cfg.member, Timing: t, Log: log, Door: door,
 		Raft: n.raft, Members: n.members, Certs: n.certs, Generation: n.generation, NewestSample: n.cfg.NewestSample,
+		InitialNetworks: n.cfg.InitialNetworks,
 	}
 	n.schedule = backup.NewSchedule(filepath.Join(n.cfg.Dir, "snapshots"), n.cfg.Snapshots, func(w io.Writer) error {
 		_, err := n.WriteSnapshot(n.ctx, w, true)
@@ -169,6 +170,7 @@ func (n *Node) assemble() {
 	n.tasks = &leader.Tasks{
 		Name: name, Timing: t, Log: log, Raft: n.raft, Disk: n.disk, Barriers: n.proposals.barriers, Observer: observer, Transfers: n.transfers,
 		Certs: n.certs, Metrics: leader.NewMetrics(), Report: n.heartbeats.reportLocally, Rounds: n.rounds,
+		UpgradeNetworks: n.cfg.UpgradeNetworks,
 	}
 }
 

@@ -109,6 +109,8 @@ type Config struct {
 	GuessesNames func(tenant string, mint, maxt int64) bool
 	// SenderWarnings describes the effect of a change from st to next on the current senders. It may be nil.
 	SenderWarnings func(ctx context.Context, st, next *state.State) []string
+	// CAWarnings names the tenants whose senders depend on the cluster's CA. It may be nil.
+	CAWarnings func(context.Context, *state.State) []string
 	// StoppedTenants returns the last write of each tenant whose senders have stopped. It may be nil.
 	StoppedTenants func() map[string]time.Time
 	// TokenUses has the last uses of tenant tokens. By default, no use is known.

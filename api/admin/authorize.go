@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/api/console"
+	"github.com/muster-metrics/muster/api/trust"
 	"github.com/muster-metrics/muster/cluster"
 	"github.com/muster-metrics/muster/cluster/pki"
 	"github.com/muster-metrics/muster/cluster/state"
@@ -21,12 +22,15 @@ type role int
 
 const (
 	noRole   role = iota // callers without a role may access only unauthenticated endpoints
+	monitor              // trusted networks may read the metrics
 	viewer               // viewers may only read
 	operator             // operators may read and change the cluster
 	admin                // admins may also access tokens, certificates, snapshots, imports, erasures and profiles
 )
 
-func (r role) String() string { return [...]string{"nobody", "viewer", "operator", "admin"}[r] }
+func (r role) String() string {
+	return [...]string{"nobody", "monitor", "viewer", "operator", "admin"}[r]
+}
 
 var tokenRoles = map[clusterpb.TokenRole]role{
 	clusterpb.TokenRole_ROLE_VIEWER:   viewer,
@@ -60,10 +64,10 @@ type Authority interface {
 }
 
 // Authorize enforces access control on the operator door. Requests over the Unix socket have full
-// access. Plain HTTP serves only metrics and health checks. Over TLS, every other route needs a
+// access. Plain HTTP serves only health checks, and metrics for trusted networks. Over TLS, every other route needs a
 // bearer token with a sufficient role, except for the console's static files, which contain no
 // data. Cross-origin browser requests cannot change anything. Tenants are referred to the port of writeAddress.
-func Authorize(node Authority, now func() time.Time, writeAddress func() string, next http.Handler) http.Handler {
+func Authorize(node Authority, guard *trust.Guard, now func() time.Time, writeAddress func() string, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		need := requiredRole(r)
 		switch stale := node.Stale(); {
@@ -75,6 +79,12 @@ func Authorize(node Authority, now func() time.Time, writeAddress func() string,
 		case isSocket(r):
 			serveAs(w, r, next, socketCaller(r))
 		case need == noRole:
+			serveAs(w, r, next, healthCaller(node, guard, r, now()))
+		case need == monitor && (r.TLS == nil || r.Header.Get("Authorization") == "" || guard.Allows(trust.ClientOf(r))):
+			if refusal := guard.Admit(trust.ClientOf(r)); refusal != nil {
+				send(w, http.StatusForbidden, &problem{Message: refusal.Error(), Next: "`muster token create --role viewer` creates a token for /metrics"})
+				return
+			}
 			next.ServeHTTP(w, r)
 		case r.TLS == nil && console.ServesPage(r) && r.Host != "":
 			// Redirect a user who typed the address into a browser to HTTPS.
@@ -109,6 +119,20 @@ func Authorize(node Authority, now func() time.Time, writeAddress func() string,
 		}
 	})
 }
+
+// healthCaller identifies the client of a health check, which is never refused.
+func healthCaller(node Authority, guard *trust.Guard, r *http.Request, now time.Time) caller {
+	c := callerOf(r)
+	if guard.Allows(trust.ClientOf(r)) {
+		c.role = monitor
+	} else if r.TLS != nil && node.Stale() == "" {
+		c.role, _, _ = identify(node.State(), r, now)
+	}
+	return c
+}
+
+// MayMonitor reports whether the client of a health check may learn the names of nodes, directories and tenants.
+func MayMonitor(r *http.Request) bool { return callerOf(r).role >= monitor }
 
 // withRecheck makes a request's changes depend on its token being valid in the cluster's current state.
 func withRecheck(r *http.Request, node Authority, now func() time.Time) *http.Request {
@@ -199,8 +223,10 @@ func requiredRole(r *http.Request) role {
 	path := r.URL.Path
 	reads := r.Method == http.MethodGet || r.Method == http.MethodHead
 	switch {
-	case healthPaths[path], path == "/metrics" && reads:
+	case healthPaths[path]:
 		return noRole
+	case path == "/metrics" && reads:
+		return monitor
 	case isBelow(path, "/debug"), isBelow(path, "/api/v1/tokens"), isBelow(path, "/api/v1/certificates"),
 		isBelow(path, "/api/v1/snapshot"), isBelow(path, "/api/v1/cluster/init"), isBelow(path, "/api/v1/cluster/join"),
 		isBelow(path, "/api/v1/cluster/recover"), isBelow(path, "/api/v1/cluster/founder"), isBelow(path, "/api/v1/imports"),

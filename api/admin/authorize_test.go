@@ -53,7 +53,7 @@ func TestTheConsoleNeedsTLSAndNoToken(t *testing.T) {
 			r := httptest.NewRequest(method, path, nil)
 			r.Host, r.TLS = "n1:10902", conn
 			w := httptest.NewRecorder()
-			Authorize(b.node, time.Now, writeAddress, http.NotFoundHandler()).ServeHTTP(w, r)
+			Authorize(b.node, nil, time.Now, writeAddress, http.NotFoundHandler()).ServeHTTP(w, r)
 			return w
 		}
 		overTLS := &tls.ConnectionState{}
@@ -321,7 +321,7 @@ func TestAStaleNodeAcceptsNoOperatorToken(t *testing.T) {
 		r.TLS = &tls.ConnectionState{}
 		r.Header.Set("Authorization", "Bearer any")
 		w := httptest.NewRecorder()
-		Authorize(staleNode{}, time.Now, writeAddress, http.NotFoundHandler()).ServeHTTP(w, r)
+		Authorize(staleNode{}, nil, time.Now, writeAddress, http.NotFoundHandler()).ServeHTTP(w, r)
 		require.Equal(t, want, w.Code, path)
 	}
 }

@@ -128,10 +128,24 @@ func (a *credentialAPI) rotateCA(r *http.Request) (change, error) {
 	if err := decode(r, &o); err != nil {
 		return change{}, err
 	}
+	cmd := &clusterpb.Command{Change: &clusterpb.Command_RotateCa{RotateCa: &clusterpb.RotateCA{}}}
 	if o.Finish {
-		return change{command: &clusterpb.Command{Change: &clusterpb.Command_RetireCa{RetireCa: &clusterpb.RetireCA{}}}}, nil
+		cmd.Change = &clusterpb.Command_RetireCa{RetireCa: &clusterpb.RetireCA{}}
 	}
-	return change{command: &clusterpb.Command{Change: &clusterpb.Command_RotateCa{RotateCa: &clusterpb.RotateCA{}}}}, nil
+	var answer Rotated
+	if a.cfg.CAWarnings != nil {
+		answer.Warnings = a.cfg.CAWarnings(r.Context(), a.node.State())
+	}
+	return change{command: cmd, answer: func(out Outcome) any {
+		answer.Outcome = out
+		return answer
+	}}, nil
+}
+
+// Rotated is the response to a step of a CA rotation.
+type Rotated struct {
+	Outcome
+	FieldWarnings
 }
 
 // renewCertificate obtains a new certificate for this node.

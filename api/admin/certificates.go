@@ -19,6 +19,7 @@ type caObject struct {
 	Expires     string   `json:"expires"`
 	Newest      bool     `json:"newest"`
 	KeyOn       []string `json:"key_on"` // live nodes that hold the CA's private key
+	PEM         string   `json:"pem"`
 }
 
 // MemberCertificate describes a member's certificate, as reported by that member.
@@ -78,7 +79,7 @@ func casOf(bundle *pki.Bundle, reports map[string]*clusterpb.Report) []caObject 
 		f := pki.FingerprintOf(cert)
 		ca := caObject{
 			Fingerprint: f.String(), Created: timeText(cert.NotBefore.UnixMilli()), Expires: timeText(cert.NotAfter.UnixMilli()),
-			Newest: f == bundle.Fingerprint(), KeyOn: []string{},
+			Newest: f == bundle.Fingerprint(), KeyOn: []string{}, PEM: string(pki.NewBundle(cert).PEM()),
 		}
 		for _, name := range slices.Sorted(maps.Keys(reports)) {
 			if bytes.Equal(reports[name].GetCaKey(), f[:]) {

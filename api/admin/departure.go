@@ -43,7 +43,7 @@ type removalObject struct {
 func memberWithDeparture(st *state.State, m *clusterpb.Member, healths []*clusterpb.Health) object {
 	o, now := memberOf(st, m), time.Now().UnixMilli()
 	body, d := o.body.(Member), m.GetDeparture()
-	body.RemoteWriteURL = remoteWriteURL(m, health.Of(healths, m.GetName()).GetReport())
+	body.RemoteWriteURL, body.TLSServerName = remoteWriteURL(st, m, health.Of(healths, m.GetName()).GetReport())
 	if drain := health.DrainProgress(st, m.GetName(), healths, now); drain != nil {
 		body.Drain = &drainObject{timeText(drain.SinceMs), d.GetReason(), len(drain.WaitsFor) == 0, drain.WaitsFor, drain.Repairs}
 	}

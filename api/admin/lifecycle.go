@@ -60,6 +60,8 @@ func newClusterRequest(_ http.ResponseWriter, r *http.Request) (entry.InitReques
 		TenantAuth        *string `json:"tenant_auth"`
 		TenantLabel       string  `json:"tenant_label"`
 		ReplicaLabel      string  `json:"replica_label"`
+		// Trusted is added to loopback in the setting trusted_networks.
+		Trusted []string `json:"trusted_networks"`
 		// JoinTokens is the number of join tokens to create. 0 means the replication factor minus
 		// one, but at least 2.
 		JoinTokens int `json:"join_tokens"`
@@ -92,11 +94,15 @@ func newClusterRequest(_ http.ResponseWriter, r *http.Request) (entry.InitReques
 	if o.ReplicaLabel != "" {
 		settings.ReplicaLabel = o.ReplicaLabel
 	}
-	return entry.InitRequest{Name: o.Name, ReplicationFactor: rf, Slots: o.Slots, Settings: settings, JoinTokens: o.JoinTokens}, nil
+	trusted, err := parseNetworks(o.Trusted)
+	return entry.InitRequest{
+		Name: o.Name, ReplicationFactor: rf, Slots: o.Slots, Settings: settings, JoinTokens: o.JoinTokens,
+		Networks: trusted, TrustPrivate: settings.GetTenantAuth() == clusterpb.TenantAuth_AUTH_HEADER,
+	}, err
 }
 
 // snapshotClusterRequest parses a request to recreate a cluster from the snapshot archive in the
-// body. The only other parameter is the number of join tokens.
+// body. The other parameters are the number of join tokens, and further trusted networks.
 func snapshotClusterRequest(w http.ResponseWriter, r *http.Request) (entry.InitRequest, error) {
 	tokens := 0
 	if v := r.URL.Query().Get("join_tokens"); v != "" {
@@ -105,8 +111,12 @@ func snapshotClusterRequest(w http.ResponseWriter, r *http.Request) (entry.InitR
 			return entry.InitRequest{}, bad("join_tokens", "join_tokens %q: want 0 to %d", shorten(v), maxJoinTokens)
 		}
 	}
+	trusted, err := parseNetworks(r.URL.Query()["trusted_networks"])
+	if err != nil {
+		return entry.InitRequest{}, err
+	}
 	archive, err := readArchive(w, r)
-	return entry.InitRequest{FromSnapshot: archive, JoinTokens: tokens}, err
+	return entry.InitRequest{FromSnapshot: archive, JoinTokens: tokens, Networks: trusted}, err
 }
 
 // join adds this node to a cluster and responds once the node is active.

@@ -26,9 +26,11 @@ type Member struct {
 	provenance
 
 	// RemoteWriteURL has the scheme and a host that the member's TLS configuration requires.
-	RemoteWriteURL string         `json:"remote_write_url,omitempty"`
-	Drain          *drainObject   `json:"drain,omitempty"`
-	Removal        *removalObject `json:"removal,omitempty"`
+	RemoteWriteURL string `json:"remote_write_url,omitempty"`
+	// TLSServerName is a name in every member's certificate. It is set if that URL has a certificate from the cluster's CA.
+	TLSServerName string         `json:"tls_server_name,omitempty"`
+	Drain         *drainObject   `json:"drain,omitempty"`
+	Removal       *removalObject `json:"removal,omitempty"`
 }
 
 func memberOf(st *state.State, m *clusterpb.Member) object {

@@ -10,7 +10,8 @@ import (
 )
 
 // settingsObject holds the cluster-wide settings. In a PUT, omitted fields are reset to their
-// defaults, except that tenant_label, replica_label, history and ignored_external_labels are left unchanged.
+// defaults, except that tenant_label, replica_label, history, ignored_external_labels, trusted_networks and
+// tenant_defaults.durability are left unchanged.
 type settingsObject struct {
 	DefaultTenant          *string     `json:"default_tenant"`
 	TenantLabel            *string     `json:"tenant_label"`
@@ -29,6 +30,7 @@ type settingsObject struct {
 	DeletionDelay *duration `json:"deletion_delay,omitempty"`
 	History       *string   `json:"history,omitempty"`
 	IgnoredLabels []string  `json:"ignored_external_labels,omitzero"`
+	Trusted       []string  `json:"trusted_networks,omitzero"`
 	Version       uint64    `json:"version"`
 	provenance
 }
@@ -57,6 +59,7 @@ func showSettings(st *state.State) (object, error) {
 		TenantAuth: &auth, TenantCertificateField: &s.TenantCertificateField, SplitTenantLabel: &s.SplitTenantLabel,
 		AutoCreateTenants: &s.AutoCreateTenants, MaxTenants: &s.MaxTenants, TenantDefaults: &defaults,
 		DeadAfter: &dead, Maintenance: &s.Maintenance, MoveSeriesPerSecond: &s.MoveSeriesPerSecond, Version: s.GetVersion(),
+		Trusted:       trustedNetworksOf(st),
 		querySettings: querySettingsOf(st),
 		provenance:    provenanceOf(s),
 	}, s.GetVersion()}, nil
@@ -68,6 +71,26 @@ func historyOf(st *state.State) *string {
 		return nil
 	}
 	return new(state.HistoryOf(st.Settings()))
+}
+
+// trustedNetworksOf returns the setting trusted_networks, or nil if the cluster version does not support it.
+func trustedNetworksOf(st *state.State) []string {
+	if !st.Supports(state.SafeDefaults) {
+		return nil
+	}
+	return append([]string{}, state.TrustedNetworksOf(st.Settings())...)
+}
+
+// parseNetworks parses the field trusted_networks. It returns nil if the field is omitted.
+func parseNetworks(texts []string) ([]string, error) {
+	if texts == nil {
+		return nil, nil
+	}
+	networks, err := state.ParseNetworks(texts)
+	if err != nil {
+		return nil, bad("trusted_networks", "trusted_networks: %v", err)
+	}
+	return networks, nil
 }
 
 // keepSplitLabelOf returns the setting keep_split_label, or nil if the cluster version does not support it.
@@ -121,6 +144,13 @@ func (o settingsObject) settings() (*clusterpb.Settings, error) {
 	override(&s.MoveSeriesPerSecond, o.MoveSeriesPerSecond)
 	if o.IgnoredLabels != nil {
 		s.IgnoredExternalLabels = &clusterpb.LabelNames{Names: o.IgnoredLabels}
+	}
+	trusted, err := parseNetworks(o.Trusted)
+	if err != nil {
+		return nil, err
+	}
+	if trusted != nil {
+		s.TrustedNetworks = &clusterpb.Networks{Networks: trusted}
 	}
 	dead, err := o.DeadAfter.milliseconds("dead_after")
 	if err != nil {

@@ -67,8 +67,9 @@ type Restored struct {
 }
 
 // postSnapshot restores tenants, ring definitions, settings and tokens from the archive in the body.
-// `?prune=true` deletes objects that are not in the archive; `?keep_tokens=true` leaves existing tokens
-// as they are; `?confirm=NAME` accepts an archive from another cluster.
+// `?prune=true` deletes objects that are not in the archive; `?keep_tokens=true` leaves the access settings and
+// existing tokens as they are, which is the default for this cluster's archives; `?confirm=NAME` accepts an archive
+// from another cluster.
 func (a *lifecycleAPI) postSnapshot(w http.ResponseWriter, r *http.Request, dry bool) (any, error) {
 	prune, err := boolParameter(r, "prune")
 	if err != nil {
@@ -81,6 +82,13 @@ func (a *lifecycleAPI) postSnapshot(w http.ResponseWriter, r *http.Request, dry 
 	archive, err := readArchive(w, r)
 	if err != nil {
 		return nil, err
+	}
+	if r.URL.Query().Get("keep_tokens") == "" {
+		current, err := a.stateFor(r)
+		if err != nil {
+			return nil, err
+		}
+		keepTokens = archive.State.Cluster().GetId() == current.Cluster().GetId()
 	}
 	options := state.RestoreOptions{Prune: prune, KeepTokens: keepTokens, NowMs: a.node.Time().UnixMilli()}
 	keptNotes := a.keptDataNotes(r.Context(), archive.State, options)

@@ -110,7 +110,7 @@ func (b *testNode) handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/api/v1/", func(w http.ResponseWriter, r *http.Request) { (*b.api.Load()).ServeHTTP(w, r) })
 	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "up 1\n") })
-	return Authorize(b.node, time.Now, writeAddress, RejectUncleanPaths(mux))
+	return Authorize(b.node, nil, time.Now, writeAddress, RejectUncleanPaths(mux))
 }
 
 func writeAddress() string { return "n1:19291" }

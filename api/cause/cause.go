@@ -29,6 +29,7 @@ const (
 	CancelledByOperator Code = "cancelled_by_operator"
 	NoToken             Code = "no_token"
 	NoCertificate       Code = "no_certificate"
+	Untrusted           Code = "untrusted" // the client is outside trusted_networks, or uses a foreign host name
 	TenantNotCovered    Code = "tenant_not_covered"
 	NodeRemoved         Code = "node_removed"
 )

@@ -52,6 +52,7 @@ const (
 	alarmRelabelling
 	alarmMoreRefusals
 	alarmTLS
+	alarmUntrusted
 	alarmCertificateExpires
 	alarmOTLP
 	alarmExternalLabels
@@ -137,6 +138,7 @@ var alarmKinds = [alarmKindCount]struct {
 	alarmRelabelling:        {manual: "docs/tenants.md#relabeling"},
 	alarmMoreRefusals:       {manual: "docs/write-api.md#senders-and-refused-writes"},
 	alarmTLS:                {manual: "docs/troubleshoot.md#tls-errors"},
+	alarmUntrusted:          {manual: "docs/secure.md#trust-a-network"},
 	alarmCertificateExpires: {manual: "docs/secure.md#renew-a-certificate"},
 	alarmOTLP:               {manual: "docs/write-api.md#otlp-conversion"},
 	alarmExternalLabels:     {manual: "docs/troubleshoot.md#doubled-sums"},

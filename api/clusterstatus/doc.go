@@ -19,7 +19,7 @@
 //   - Replicas: copies.go, move.go, repair.go.
 //   - The bucket: bucket.go, catalogue.go, compaction.go, externallabels.go, history.go.
 //   - Tenants and senders: otlp.go, refusedtenants.go, sendergroups.go, seriesretention.go,
-//     stopped.go, tokens.go.
+//     stopped.go, tokens.go, untrusted.go.
 //   - Rules and alerts: rules.go, alertmanagers.go, recorded.go.
 //
 // # Adding an alarm

@@ -23,6 +23,7 @@ func (o *Status) addFindings(in StatusInputs, sure []*clusterpb.Health) {
 	o.addDrops(healths)
 	o.addRefusals(healths)
 	o.addLosses(healths)
+	o.addUntrusted(st, healths)
 	o.addServedCertificates(healths, in.Now)
 	o.addUnpromoted(st, healths)
 	o.addDeltas(healths)

@@ -6,7 +6,6 @@ import (
 	"net"
 	"net/http"
 	"strings"
-	"sync/atomic"
 )
 
 // TLSFailure describes a kind of mistake in the use of TLS. It contains no text from a client.
@@ -14,7 +13,6 @@ type TLSFailure string
 
 const (
 	plainRequest   TLSFailure = "clients send plain HTTP, but TLS is required: use https:// in senders and load balancers"
-	unexpectedTLS  TLSFailure = "clients send TLS, but it is off: use http://, or set --web.config.file"
 	serverRejected TLSFailure = "clients reject the node's TLS certificate: check its names, its expiry and their CA file"
 	clientRejected TLSFailure = "TLS client certificates are missing or not accepted"
 	otherFailure   TLSFailure = "TLS handshakes fail"
@@ -53,7 +51,7 @@ func (l *RefusalLog) RequireTLS(next http.Handler) http.Handler {
 		http.Error(w, "this port requires TLS: use https:// instead of http://", http.StatusServiceUnavailable)
 	}), bodyTimeout, discardTimeout)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if isTLS(r) {
+		if IsTLS(r) {
 			next.ServeHTTP(w, r)
 		} else {
 			refuse.ServeHTTP(w, r)
@@ -72,35 +70,5 @@ func markTLS(ctx context.Context, c net.Conn) context.Context {
 	return ctx
 }
 
-func isTLS(r *http.Request) bool { return r.Context().Value(tlsKey{}) != nil }
-
-// ReportTLS wraps the listener of a port without TLS, to report the clients that start a handshake.
-func (l *RefusalLog) ReportTLS(plain net.Listener) net.Listener { return plainListener{plain, l} }
-
-type plainListener struct {
-	net.Listener
-	log *RefusalLog
-}
-
-func (l plainListener) Accept() (net.Conn, error) {
-	c, err := l.Listener.Accept()
-	if err != nil {
-		return nil, err
-	}
-	return &plainConn{Conn: c, log: l.log}, nil
-}
-
-type plainConn struct {
-	net.Conn
-	log     *RefusalLog
-	started atomic.Bool
-}
-
-func (c *plainConn) Read(b []byte) (int, error) {
-	n, err := c.Conn.Read(b)
-	if n > 0 && !c.started.Swap(true) && b[0] == tlsHandshake {
-		c.log.Refused(c.RemoteAddr().String(), "a TLS handshake", "--web.config.file is not set")
-		c.log.countFailure(unexpectedTLS)
-	}
-	return n, err
-}
+// IsTLS reports whether a request has arrived over TLS.
+func IsTLS(r *http.Request) bool { return r.TLS != nil || r.Context().Value(tlsKey{}) != nil }

@@ -42,7 +42,7 @@ type Config struct {
 	OTLP                    string // listen address for OTLP over gRPC; "" disables it
 	Socket                  string // path of the Unix socket
 
-	WebConfig string // path of the web configuration; "" means plain HTTP on the write port
+	WebConfig string // path of the web configuration; "" selects the node's certificate
 	StoreTLS  tlsconfig.Store
 	// State and Now are used to verify client certificates on the store port.
 	State func() *state.State

@@ -13,15 +13,17 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// wrapTLS makes the operator port accept both TLS and plain HTTP. If --web.config.file is set, the write and OTLP
-// ports require TLS.
+// wrapTLS makes the HTTP ports accept both plain HTTP and TLS with the node's certificate. If --web.config.file is set,
+// they serve its certificate, and the write and OTLP ports require TLS.
 func (p *Ports) wrapTLS() (err error) {
 	cluster := tlsconfig.Cluster(p.peer.Credentials)
 	if p.cfg.WebConfig == "" {
 		p.acceptTLS("http", cluster)
-		p.listeners["write"] = p.refusals["write"].ReportTLS(p.listeners["write"])
+		p.acceptTLS("write", cluster)
 		if p.otlp != nil {
-			p.listeners["otlp"] = p.refusals["otlp"].ReportTLS(p.listeners["otlp"])
+			forGRPC := cluster.Clone()
+			forGRPC.NextProtos = []string{"h2"}
+			p.acceptTLS("otlp", forGRPC)
 		}
 		return nil
 	}

@@ -97,6 +97,18 @@ func (r *Writers) Warnings(ctx context.Context, st, next *state.State) []string 
 	)
 }
 
+// CAWarnings names the tenants whose senders verify the nodes with the cluster's CA.
+func (r *Writers) CAWarnings(ctx context.Context, st *state.State) []string {
+	writers, warnings := r.collect(ctx, st)
+	found := effects{}
+	for _, w := range writers {
+		if w.ClusterCA {
+			found.add(w, "need the new output of `muster cert ca` as their CA file, and cannot write without it once the old CA is dropped")
+		}
+	}
+	return append(found.texts("their last write was %s ago"), warnings...)
+}
+
 // acceptedWrites returns, by tenant, the writes of the writers that the settings of next accept.
 func acceptedWrites(next *state.State, writers []tenancy.CurrentWriter) map[string][]tokenuse.Writes {
 	accepted := map[string][]tokenuse.Writes{}
@@ -141,7 +153,7 @@ func (r *Writers) collect(ctx context.Context, st *state.State) (all []tenancy.C
 		}
 	}
 	if len(unchecked) > 0 {
-		warnings = []string{"not all senders of " + state.ShortList(unchecked) + " could be checked against the new settings"}
+		warnings = []string{"not all senders of " + state.ShortList(unchecked) + " could be checked against this change"}
 	}
 	return slices.DeleteFunc(mergeWriters(all), func(w tenancy.CurrentWriter) bool {
 		_, refusal := w.RequestTenant(st)

@@ -19,6 +19,8 @@ const (
 	thanosHeader = "Thanos-Tenant"
 	// cortexHeader is the tenant header of Cortex, Mimir and Loki.
 	cortexHeader = "X-Scope-Orgid"
+	// consoleHeader marks the requests of the tenants' console.
+	consoleHeader = "Muster-Console"
 )
 
 // A Thanos Query Frontend sends these values in thanosHeader and cortexHeader if its client names no

@@ -12,6 +12,9 @@
 // ignored, because proxies forward them. A request is also refused if THANOS-TENANT and
 // X-Scope-OrgID differ, or if a tenant header is repeated with different values.
 //
+// Before that, the client's address must be trusted unless it uses TLS and a credential, and a foreign web page may
+// only query (origin.go).
+//
 // A token may cover several tenants (grant.go). A tenant header then selects among them.
 //
 // A token may be read-only or write-only. Handlers that store samples are wrapped by Write or

@@ -77,7 +77,7 @@ func (r *refusal) writeHeader(w http.ResponseWriter, req *http.Request, contentT
 	switch r.code {
 	case http.StatusUnauthorized:
 		h.Add("WWW-Authenticate", `Bearer realm="muster"`)
-		if req.Header.Get("Muster-Console") == "" { // a browser would cover the console with its password dialog
+		if req.Header.Get(consoleHeader) == "" { // a browser would cover the console with its password dialog
 			h.Add("WWW-Authenticate", `Basic realm="muster", charset="UTF-8"`)
 		}
 	case http.StatusServiceUnavailable:

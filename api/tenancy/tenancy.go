@@ -10,7 +10,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/muster-metrics/muster/api/cause"
 	"github.com/muster-metrics/muster/api/tokenuse"
+	"github.com/muster-metrics/muster/api/trust"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -25,6 +27,12 @@ type Config struct {
 	// tenant argument is set only if the sender has a credential of the tenant, but the tenant is
 	// suspended, or the token is read-only, expired or recently revoked.
 	OnRefusal func(tenant string, code int, why string)
+	// Trust checks the clients' addresses. If it is nil, all are trusted.
+	Trust *trust.Guard
+	// OnUntrusted, if set, is called instead of OnRefusal for a write that Trust refuses.
+	OnUntrusted func(why string)
+	// ServesClusterCA is true if the certificate of the write port is from the cluster's CA.
+	ServesClusterCA bool
 	// TokenUses records the requests with tokens. It may be nil.
 	TokenUses *tokenuse.Tracker
 	// ReadPoint blocks until the control state includes every change acknowledged before the call,
@@ -51,6 +59,9 @@ type Authenticator struct {
 	state             func() *state.State
 	header            string
 	onRefusal         func(tenant string, code int, why string)
+	trust             *trust.Guard
+	onUntrusted       func(why string)
+	servesClusterCA   bool
 	missesRevocations func() string // returns why the control state may have lost a credential's revocation, or ""
 	uses              *tokenuse.Tracker
 	refusals          *prometheus.CounterVec
@@ -71,6 +82,7 @@ func New(state func() *state.State, cfg Config) *Authenticator {
 	}
 	return &Authenticator{
 		missesRevocations: cfg.MissesRevocations, now: cfg.Now, uses: cfg.TokenUses,
+		trust: cfg.Trust, onUntrusted: cfg.OnUntrusted, servesClusterCA: cfg.ServesClusterCA,
 		state: state, header: cfg.TenantHeader, onRefusal: cfg.OnRefusal, confirmer: confirmer{readPoint: cfg.ReadPoint, timing: cfg.Timing},
 		refusals: promauto.With(cfg.Reg).NewCounterVec(prometheus.CounterOpts{
 			Name: "muster_tenancy_refused_total",
@@ -86,28 +98,42 @@ type Handler func(w http.ResponseWriter, r *http.Request, tenant string)
 // tokens. If auto_create_tenants is on, the wrapped handler may receive a tenant that does not exist
 // yet. Errors are plain text.
 func (t *Authenticator) Write(next func(w http.ResponseWriter, r *http.Request, tenant string)) http.Handler {
-	return t.guard("write", true, writeText, next)
+	return t.guard(route{kind: "write", writes: true, writeRefusal: writeText}, next)
 }
 
 // Query authenticates read requests, and refuses write-only tokens. Suspended tenants may read, and
 // unknown tenants have no data. Errors use the format of the Prometheus query API.
 func (t *Authenticator) Query(next func(w http.ResponseWriter, r *http.Request, tenant string)) http.Handler {
-	return t.guard("query", false, writeJSON, next)
+	return t.guard(route{kind: "query", writeRefusal: writeJSON}, next)
+}
+
+// ReadOnly is like Query, for handlers that change nothing even with POST. It admits the requests of foreign web pages,
+// from which browsers hide the response unless CORS allows it.
+func (t *Authenticator) ReadOnly(next func(w http.ResponseWriter, r *http.Request, tenant string)) http.Handler {
+	return t.guard(route{kind: "query", readOnly: true, writeRefusal: writeJSON}, next)
 }
 
 // WriteOTLP is like Write, but returns errors in the format that OTLP specifies, because collectors
 // would not log them otherwise.
 func (t *Authenticator) WriteOTLP(next func(w http.ResponseWriter, r *http.Request, tenant string)) http.Handler {
-	return t.guard("write", true, writeStatus, next)
+	return t.guard(route{kind: "write", writes: true, writeRefusal: writeStatus}, next)
 }
 
-func (t *Authenticator) guard(kind string, write bool, writeRefusal func(http.ResponseWriter, *http.Request, *refusal), next Handler) http.Handler {
+// route describes a group of routes of the write port.
+type route struct {
+	kind             string // the label of the metrics
+	writes, readOnly bool
+	writeRefusal     func(http.ResponseWriter, *http.Request, *refusal)
+}
+
+func (t *Authenticator) guard(route route, next Handler) http.Handler {
+	write := route.writes
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		who, refused := t.resolve(r, write)
+		who, refused := t.authorize(r, route)
 		if refused != nil {
-			t.refusals.WithLabelValues(kind, strconv.Itoa(refused.code)).Inc()
+			t.refusals.WithLabelValues(route.kind, strconv.Itoa(refused.code)).Inc()
 			t.noteRefusal(refused, write)
-			writeRefusal(w, r, refused)
+			route.writeRefusal(w, r, refused)
 			return
 		}
 		if who.token != nil {
@@ -135,7 +161,11 @@ func (t *Authenticator) noteRefusal(refused *refusal, write bool) {
 		t.uses.Note(refused.ended, write, true)
 		why = "the tenant token " + state.TokenText(refused.ended) + " " + state.TokenEndText(refused.ended, t.now().UnixMilli())
 	}
-	if write && t.onRefusal != nil {
+	switch {
+	case !write:
+	case refused.cause == cause.Untrusted && t.onUntrusted != nil:
+		t.onUntrusted(why)
+	case t.onRefusal != nil:
 		t.onRefusal(refused.tenant, refused.code, why)
 	}
 }
@@ -198,7 +228,7 @@ func (t *Authenticator) resolve(r *http.Request, write bool) (identity, *refusal
 func (t *Authenticator) authenticate(r *http.Request, write bool) (identity, *refusal) {
 	st := t.state()
 	if st == nil || st.Cluster() == nil {
-		return identity{}, refuse(http.StatusServiceUnavailable, "this node belongs to no cluster yet")
+		return identity{}, refuseWithoutCluster()
 	}
 	if refused := cmp.Or(checkAgreement(r, thanosHeader, cortexHeader), checkAgreement(r, t.header)); refused != nil {
 		return identity{}, refused
@@ -219,10 +249,13 @@ func (t *Authenticator) authenticate(r *http.Request, write bool) (identity, *re
 // TenantOf returns the tenant that a request may write to according to this node's control state,
 // or "" if there is none.
 func (t *Authenticator) TenantOf(r *http.Request) string {
-	if who, refused := t.authenticate(r, true); refused == nil {
-		return who.tenant
+	who, refused := t.authenticate(r, true)
+	client := trust.ClientOf(r)
+	client.Credential = who.authenticated
+	if refused != nil || !t.trust.Allows(client) {
+		return ""
 	}
-	return ""
+	return who.tenant
 }
 
 // identify determines the tenant according to the tenant_auth setting. A tenant token is accepted
@@ -261,6 +294,10 @@ func Admit(st *state.State, id string) error {
 		return refused
 	}
 	return nil
+}
+
+func refuseWithoutCluster() *refusal {
+	return refuse(http.StatusServiceUnavailable, "this node belongs to no cluster yet")
 }
 
 func invalidTenantID(id string) *refusal {

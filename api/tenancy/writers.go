@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-metrics/muster/api/listener"
 	"github.com/muster-metrics/muster/api/tokenuse"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -34,6 +35,8 @@ type Writer struct {
 	// Router is true for a Thanos router with a certificate from the cluster CA.
 	Router bool `json:"router,omitempty"`
 	Bound  bool `json:"bound,omitempty"` // whether that certificate is bound to the tenant
+	// ClusterCA is true if the senders get a TLS certificate from the cluster's CA.
+	ClusterCA bool `json:"cluster_ca,omitempty"`
 }
 
 // Subject holds the fields of a client certificate that can name a tenant.
@@ -73,6 +76,7 @@ func (s Subject) field(name string) (value string, known bool) {
 
 func (t *Authenticator) writerOf(r *http.Request, who identity) Writer {
 	w := Writer{Tenant: who.tenant, Header: t.tenantHeader(r) != "", Subject: subjectOf(certificateOf(r))}
+	w.ClusterCA = t.servesClusterCA && listener.IsTLS(r)
 	if who.token != nil {
 		w.Owner = who.owner()
 		w.Token = who.token.GetId()

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -86,10 +87,12 @@ func (c *Keeper) Run(ctx context.Context) {
 	}
 }
 
-// renewIfDue renews the certificate if its renewal time has come or there is a newer CA.
+// renewIfDue renews the certificate if its renewal time has come, it lacks pki.SharedHost, or there is a newer CA.
 func (c *Keeper) renewIfDue(ctx context.Context) {
 	creds := c.Door.Credentials()
-	due, newCA := !c.Clock.Earliest().Before(creds.RenewAt()) || !c.isValid(creds), creds.CA() != creds.CAs.Fingerprint()
+	lacksName := c.Raft.State().Supports(state.SafeDefaults) && !slices.Contains(creds.Certificate.Leaf.DNSNames, pki.SharedHost)
+	due := !c.Clock.Earliest().Before(creds.RenewAt()) || !c.isValid(creds) || lacksName
+	newCA := creds.CA() != creds.CAs.Fingerprint()
 	if !newCA && (!due || time.Now().Before(c.retryAt)) {
 		return
 	}

@@ -158,7 +158,7 @@ func signMember(ca *pki.CA, st *state.State, csr []byte, life time.Duration, now
 			continue
 		}
 		id := pki.Identity{Cluster: st.Cluster().GetId(), Role: pki.RoleNode, Name: m.GetName(), Incarnation: m.GetIncarnation()}
-		hosts := []string{m.GetName()}
+		hosts := []string{m.GetName(), pki.SharedHost}
 		if host, _, err := net.SplitHostPort(m.GetAddress()); err == nil {
 			hosts = append(hosts, host)
 		}

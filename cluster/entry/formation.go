@@ -44,6 +44,8 @@ type Formation struct {
 	Generation *generation.Directory
 	// NewestSample returns the timestamp of the newest sample that this node has stored, or 0. It may be nil.
 	NewestSample func() int64
+	// InitialNetworks is the value of --trusted-networks, or nil.
+	InitialNetworks []string
 
 	hasFormerState atomic.Bool
 	promise        atomic.Pointer[Promise] // this node's commitment to let a specific node create the cluster; written only under the Raft host's lock

@@ -29,6 +29,11 @@ type InitRequest struct {
 	ReplicationFactor, Slots uint32
 	// Settings are the initial cluster settings. If nil, DefaultSettings is used.
 	Settings *clusterpb.Settings
+	// Networks are trusted in addition to loopback, or to the networks of FromSnapshot. If nil, the node's
+	// InitialNetworks are used. An empty list trusts nobody.
+	Networks []string
+	// TrustPrivate trusts the private ranges if no networks are given.
+	TrustPrivate bool
 	// JoinTokens is the number of join tokens to create. Zero creates one per additional replica,
 	// at least two. A negative value creates none.
 	JoinTokens int
@@ -149,6 +154,9 @@ func (f *Formation) PrepareInit(r InitRequest) (*NewCluster, *clusterpb.Command,
 	}
 	if f.Raft.FSM.Versions.Newest >= uint32(state.SampleArrivals) {
 		state.SetInitialSampleWait(r.Settings)
+	}
+	if f.Raft.FSM.Versions.Newest >= uint32(state.SafeDefaults) {
+		state.SetSafeDefaults(r.Settings, f.trustedNetworks(r, state.LoopbackNetworks()))
 	}
 	if r.JoinTokens == 0 {
 		r.JoinTokens = max(int(r.ReplicationFactor)-1, 2)
@@ -366,7 +374,11 @@ func (f *Formation) prepareFromSnapshot(r InitRequest) (*NewCluster, *state.Stat
 	if res.Refusal != nil {
 		return nil, nil, &state.RefusedError{Refusal: res.Refusal}
 	}
-	return made, next, f.Raft.FSM.Versions.CheckState(next)
+	if err := f.Raft.FSM.Versions.CheckState(next); err != nil {
+		return nil, nil, err
+	}
+	next, err = f.withSafeDefaults(next, r, made.now)
+	return made, next, err
 }
 
 // startWith starts Raft on a new log whose initial state is st.

@@ -29,6 +29,8 @@ type Tasks struct {
 	Metrics   *Metrics
 	// Report records the leader's own health report, in place of a heartbeat.
 	Report func(*consensus.Engine)
+	// UpgradeNetworks collects the public networks that a raise to cluster version 11 must trust. It may be nil.
+	UpgradeNetworks func(context.Context) ([]string, error)
 	// Rounds is notified to trigger a round of tasks.
 	Rounds timing.Notifier
 

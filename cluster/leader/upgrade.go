@@ -20,7 +20,15 @@ func (l *Term) upgrade(ctx context.Context) error {
 	if to <= f.st.Version() || f.now.Sub(l.supportedSince) < f.timing.Upgrade {
 		return nil
 	}
-	if err := l.commit(ctx, &clusterpb.Command{Change: &clusterpb.Command_RaiseVersion{RaiseVersion: &clusterpb.RaiseVersion{Version: to}}}); err != nil {
+	raise := &clusterpb.RaiseVersion{Version: to}
+	if l.UpgradeNetworks != nil && to >= uint32(state.SafeDefaults) && !f.st.Supports(state.SafeDefaults) {
+		networks, err := l.UpgradeNetworks(ctx)
+		if err != nil {
+			return fmt.Errorf("collect the addresses that cluster version %d must trust: %w", to, err)
+		}
+		raise.TrustedNetworks = networks
+	}
+	if err := l.commit(ctx, &clusterpb.Command{Change: &clusterpb.Command_RaiseVersion{RaiseVersion: raise}}); err != nil {
 		return fmt.Errorf("raise the cluster version to %d: %w", to, err)
 	}
 	l.Log.Info("cluster version raised", "version", to)

@@ -23,6 +23,10 @@ const (
 	maxHosts = 16
 )
 
+// SharedHost is a name in the certificate of every node, so that clients can verify any node behind a TCP load balancer
+// or a DNS name. It is never resolved.
+const SharedHost = "muster.internal"
+
 // CA signs certificates. It is immutable. Only Raft voters hold its key.
 type CA struct {
 	cert *x509.Certificate

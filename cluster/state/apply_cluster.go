@@ -98,6 +98,11 @@ func raiseVersion(e *edit, c *clusterpb.RaiseVersion) (uint64, *clusterpb.Refusa
 		})
 		e.recordAllWindows()
 	}
+	if from < uint32(SafeDefaults) && e.next.Supports(SafeDefaults) {
+		if r := upgradeSettings(e, c.GetTrustedNetworks()); r != nil {
+			return 0, r
+		}
+	}
 	e.changed.Settings = true
 	e.setEvent("cluster version raised", fmt.Sprint(c.GetVersion()), fmt.Sprintf("from %d: every member speaks it", from))
 	return e.rev, nil

@@ -12,7 +12,8 @@ import (
 const maxMaxTenants = 1_000_000
 
 // putSettings replaces the cluster settings. The tenant and replica labels are immutable, because
-// blocks in the bucket carry them; if omitted, they keep their values, as do history and ignored_external_labels.
+// blocks in the bucket carry them; if omitted, they keep their values, as do history, ignored_external_labels,
+// trusted_networks and the default durability.
 func putSettings(e *edit, c *clusterpb.PutSettings) (uint64, *clusterpb.Refusal) {
 	old := e.next.settings
 	if c.GetSettings() == nil {
@@ -34,6 +35,9 @@ func putSettings(e *edit, c *clusterpb.PutSettings) (uint64, *clusterpb.Refusal)
 	next.IgnoredExternalLabels = cmp.Or(next.GetIgnoredExternalLabels(), old.GetIgnoredExternalLabels())
 	if len(next.GetIgnoredExternalLabels().GetNames()) == 0 {
 		next.IgnoredExternalLabels = nil
+	}
+	if e.next.Supports(SafeDefaults) {
+		keepSafeSettings(old, next)
 	}
 	if r := firstRefusal(checkUnchanged("tenant_label", old.GetTenantLabel(), next.GetTenantLabel()),
 		checkUnchanged("replica_label", old.GetReplicaLabel(), next.GetReplicaLabel()), checkSettings(next),
@@ -108,6 +112,7 @@ func checkSettings(s *clusterpb.Settings) *clusterpb.Refusal {
 		checkSplitLabel(s.GetSplitTenantLabel()),
 		checkIgnoredLabels(s.GetIgnoredExternalLabels().GetNames()),
 		checkCertificateField(s),
+		checkNetworks(s.GetTrustedNetworks().GetNetworks()),
 		checkQuerySettings(s),
 		checkSpec("tenant_defaults.", s.GetTenantDefaults()),
 	)

@@ -43,7 +43,7 @@ func (d *Difference) Empty() bool { return len(d.Objects) == 0 }
 type RestoreOptions struct {
 	// Prune deletes the objects that exist only in the live state, except for operators' tokens.
 	Prune bool
-	// KeepTokens leaves the tokens of operators and of existing tenants as they are, even with Prune.
+	// KeepTokens leaves the access settings, and the tokens of operators and of existing tenants, as they are, even with Prune.
 	KeepTokens bool
 	// NowMs is the time, in Unix milliseconds, at which expired tokens are not restored.
 	NowMs int64
@@ -92,6 +92,12 @@ func (d *Difference) settings(live, file *State) {
 	if is.GetIgnoredExternalLabels() == nil && was.GetIgnoredExternalLabels() != nil {
 		is.IgnoredExternalLabels = &clusterpb.LabelNames{} // an absent list would be left unchanged
 	}
+	if live.Supports(SafeDefaults) && !file.Supports(SafeDefaults) {
+		SetSafeDefaults(is, JoinNetworks(TrustedNetworksOf(was), PrivateNetworks()))
+	}
+	if d.options.KeepTokens {
+		d.keepAccess(was, is)
+	}
 	is.FormerRetention, is.FormerBucketRetention = nil, nil // State.Apply computes these fields itself, and older nodes do not support them
 	detail := describeChanges(settingsEventFields(was), settingsEventFields(is)).String()
 	if detail == "" {
@@ -99,6 +105,17 @@ func (d *Difference) settings(live, file *State) {
 	}
 	d.change.Settings, d.change.SettingsVersion = is, was.GetVersion()
 	d.add("settings", "~", "", detail)
+}
+
+// keepAccess copies the live access settings to the snapshot's settings.
+func (d *Difference) keepAccess(live, file *clusterpb.Settings) {
+	saved := settingsEventFields(file)
+	file.TenantAuth = live.GetTenantAuth()
+	file.TenantCertificateField = live.GetTenantCertificateField()
+	file.TrustedNetworks = live.GetTrustedNetworks()
+	if skipped := describeChanges(settingsEventFields(file), saved); len(skipped) > 0 {
+		d.notef("access settings stay as they are; --keep-tokens=false would also change: %s", Truncate(skipped.String(), 500))
+	}
 }
 
 // retentions adds a message for the operator about tenants that lose samples because the

@@ -123,6 +123,7 @@ func settingsEventFields(s *clusterpb.Settings) []eventField {
 		{field: "history", value: HistoryOf(s)},
 		{field: "ignored_external_labels", list: s.GetIgnoredExternalLabels().GetNames()},
 		{field: "keep_split_label", value: strconv.FormatBool(s.GetKeepSplitLabel())},
+		{field: "trusted_networks", list: s.GetTrustedNetworks().GetNetworks()},
 	})
 }
 

@@ -220,6 +220,7 @@ func (r *requirements) settings(s *clusterpb.Settings) {
 	r.needs(DelayedDeletion, "deletion_delay", s.DeletionDelayMs != nil)
 	r.needs(IgnoredLabels, "ignored_external_labels", s.GetIgnoredExternalLabels() != nil)
 	r.needs(History, "history", s.GetHistory() != "")
+	r.needs(SafeDefaults, "trusted_networks", s.GetTrustedNetworks() != nil)
 	r.needs(KeptSplitLabel, "keep_split_label", s.GetKeepSplitLabel())
 	r.needs(Relabelling, "split_tenant_label", s.GetSplitTenantLabel() != "")
 	r.spec("tenant_defaults.", s.GetTenantDefaults())

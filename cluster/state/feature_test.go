@@ -17,6 +17,7 @@ import (
 // needsNoGate gives the reasons why CheckFeatures may accept a path of Command, with all fields below it.
 var needsNoGate = map[string]string{
 	"init":                               "it creates the cluster with the founder's version, which older releases cannot join",
+	"raise_version.trusted_networks":     "the leader sends it only once every member supports the new version",
 	"report_former_state.tenants.tenant": "every member supported these fields before the recovery, and a refusal would block the node's return",
 }
 

@@ -4033,10 +4033,12 @@ func (*CheckState) Descriptor() ([]byte, []int) {
 
 // RaiseVersion raises the cluster version once every member supports the new version.
 type RaiseVersion struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Version       uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Version uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
+	// The networks that a raise to cluster version 11 trusts in addition to the private ranges.
+	TrustedNetworks []string `protobuf:"bytes,2,rep,name=trusted_networks,json=trustedNetworks,proto3" json:"trusted_networks,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *RaiseVersion) Reset() {
@@ -4074,6 +4076,13 @@ func (x *RaiseVersion) GetVersion() uint32 {
 		return x.Version
 	}
 	return 0
+}
+
+func (x *RaiseVersion) GetTrustedNetworks() []string {
+	if x != nil {
+		return x.TrustedNetworks
+	}
+	return nil
 }
 
 // ChooseSenders creates sender groups, changes their preferred senders and keeps them from
@@ -5524,9 +5533,10 @@ const file_clusterpb_command_proto_rawDesc = "" +
 	"\adeleted\x18\x02 \x01(\bR\adeleted\x12\x16\n" +
 	"\x06quorum\x18\x03 \x01(\rR\x06quorum\"\f\n" +
 	"\n" +
-	"CheckState\"(\n" +
+	"CheckState\"S\n" +
 	"\fRaiseVersion\x12\x18\n" +
-	"\aversion\x18\x01 \x01(\rR\aversion\"J\n" +
+	"\aversion\x18\x01 \x01(\rR\aversion\x12)\n" +
+	"\x10trusted_networks\x18\x02 \x03(\tR\x0ftrustedNetworks\"J\n" +
 	"\rChooseSenders\x129\n" +
 	"\achoices\x18\x01 \x03(\v2\x1f.muster.cluster.v1.SenderChoiceR\achoices\"\xf9\x01\n" +
 	"\fSenderChoice\x12\x16\n" +

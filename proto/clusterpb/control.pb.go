@@ -149,7 +149,7 @@ func (x TenantLoss_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TenantLoss_Kind.Descriptor instead.
 func (TenantLoss_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{31, 0}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{32, 0}
 }
 
 type Dismissal_Kind int32
@@ -212,7 +212,7 @@ func (x Dismissal_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Dismissal_Kind.Descriptor instead.
 func (Dismissal_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{68, 0}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{69, 0}
 }
 
 type ProposeRequest struct {
@@ -632,8 +632,12 @@ type Report struct {
 	Serves bool `protobuf:"varint,251,opt,name=serves,proto3" json:"serves,omitempty"`
 	// The certificates that the node serves from the operator's files.
 	ServedCertificates []*ServedCertificate `protobuf:"bytes,252,rep,name=served_certificates,json=servedCertificates,proto3" json:"served_certificates,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Some of the clients that the node has recently refused for their address, or would refuse at cluster version 11.
+	UntrustedClients []*UntrustedClient `protobuf:"bytes,260,rep,name=untrusted_clients,json=untrustedClients,proto3" json:"untrusted_clients,omitempty"`
+	// The node's --trusted-networks.
+	InitialNetworks []string `protobuf:"bytes,261,rep,name=initial_networks,json=initialNetworks,proto3" json:"initial_networks,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Report) Reset() {
@@ -1212,6 +1216,83 @@ func (x *Report) GetServedCertificates() []*ServedCertificate {
 	return nil
 }
 
+func (x *Report) GetUntrustedClients() []*UntrustedClient {
+	if x != nil {
+		return x.UntrustedClients
+	}
+	return nil
+}
+
+func (x *Report) GetInitialNetworks() []string {
+	if x != nil {
+		return x.InitialNetworks
+	}
+	return nil
+}
+
+// UntrustedClient is an address outside trusted_networks that has sent a request without TLS or without a credential.
+type UntrustedClient struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Address string                 `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
+	// Whether it has tried to write.
+	Writes bool `protobuf:"varint,2,opt,name=writes,proto3" json:"writes,omitempty"`
+	// The Host header, if that is the reason for the refusal.
+	Host          string `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UntrustedClient) Reset() {
+	*x = UntrustedClient{}
+	mi := &file_clusterpb_control_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UntrustedClient) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UntrustedClient) ProtoMessage() {}
+
+func (x *UntrustedClient) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_control_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UntrustedClient.ProtoReflect.Descriptor instead.
+func (*UntrustedClient) Descriptor() ([]byte, []int) {
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *UntrustedClient) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *UntrustedClient) GetWrites() bool {
+	if x != nil {
+		return x.Writes
+	}
+	return false
+}
+
+func (x *UntrustedClient) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
 // ServedCertificate describes a certificate chain that the cluster CA has not issued.
 type ServedCertificate struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1230,7 +1311,7 @@ type ServedCertificate struct {
 
 func (x *ServedCertificate) Reset() {
 	*x = ServedCertificate{}
-	mi := &file_clusterpb_control_proto_msgTypes[6]
+	mi := &file_clusterpb_control_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1242,7 +1323,7 @@ func (x *ServedCertificate) String() string {
 func (*ServedCertificate) ProtoMessage() {}
 
 func (x *ServedCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[6]
+	mi := &file_clusterpb_control_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1255,7 +1336,7 @@ func (x *ServedCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServedCertificate.ProtoReflect.Descriptor instead.
 func (*ServedCertificate) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{6}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ServedCertificate) GetFlag() string {
@@ -1309,7 +1390,7 @@ type SelfCheck struct {
 
 func (x *SelfCheck) Reset() {
 	*x = SelfCheck{}
-	mi := &file_clusterpb_control_proto_msgTypes[7]
+	mi := &file_clusterpb_control_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1321,7 +1402,7 @@ func (x *SelfCheck) String() string {
 func (*SelfCheck) ProtoMessage() {}
 
 func (x *SelfCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[7]
+	mi := &file_clusterpb_control_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1334,7 +1415,7 @@ func (x *SelfCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SelfCheck.ProtoReflect.Descriptor instead.
 func (*SelfCheck) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{7}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SelfCheck) GetDiskHangs() bool {
@@ -1385,7 +1466,7 @@ type Link struct {
 
 func (x *Link) Reset() {
 	*x = Link{}
-	mi := &file_clusterpb_control_proto_msgTypes[8]
+	mi := &file_clusterpb_control_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1397,7 +1478,7 @@ func (x *Link) String() string {
 func (*Link) ProtoMessage() {}
 
 func (x *Link) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[8]
+	mi := &file_clusterpb_control_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1410,7 +1491,7 @@ func (x *Link) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Link.ProtoReflect.Descriptor instead.
 func (*Link) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{8}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Link) GetNode() string {
@@ -1475,7 +1556,7 @@ type Impairment struct {
 
 func (x *Impairment) Reset() {
 	*x = Impairment{}
-	mi := &file_clusterpb_control_proto_msgTypes[9]
+	mi := &file_clusterpb_control_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1487,7 +1568,7 @@ func (x *Impairment) String() string {
 func (*Impairment) ProtoMessage() {}
 
 func (x *Impairment) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[9]
+	mi := &file_clusterpb_control_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1500,7 +1581,7 @@ func (x *Impairment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Impairment.ProtoReflect.Descriptor instead.
 func (*Impairment) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{9}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Impairment) GetCause() string {
@@ -1541,7 +1622,7 @@ type Condition struct {
 
 func (x *Condition) Reset() {
 	*x = Condition{}
-	mi := &file_clusterpb_control_proto_msgTypes[10]
+	mi := &file_clusterpb_control_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1553,7 +1634,7 @@ func (x *Condition) String() string {
 func (*Condition) ProtoMessage() {}
 
 func (x *Condition) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[10]
+	mi := &file_clusterpb_control_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1566,7 +1647,7 @@ func (x *Condition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Condition.ProtoReflect.Descriptor instead.
 func (*Condition) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{10}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Condition) GetProcess() uint64 {
@@ -1652,7 +1733,7 @@ type TakenAddress struct {
 
 func (x *TakenAddress) Reset() {
 	*x = TakenAddress{}
-	mi := &file_clusterpb_control_proto_msgTypes[11]
+	mi := &file_clusterpb_control_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1664,7 +1745,7 @@ func (x *TakenAddress) String() string {
 func (*TakenAddress) ProtoMessage() {}
 
 func (x *TakenAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[11]
+	mi := &file_clusterpb_control_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1677,7 +1758,7 @@ func (x *TakenAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakenAddress.ProtoReflect.Descriptor instead.
 func (*TakenAddress) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{11}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *TakenAddress) GetMember() string {
@@ -1712,7 +1793,7 @@ type DoubledMetrics struct {
 
 func (x *DoubledMetrics) Reset() {
 	*x = DoubledMetrics{}
-	mi := &file_clusterpb_control_proto_msgTypes[12]
+	mi := &file_clusterpb_control_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1724,7 +1805,7 @@ func (x *DoubledMetrics) String() string {
 func (*DoubledMetrics) ProtoMessage() {}
 
 func (x *DoubledMetrics) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[12]
+	mi := &file_clusterpb_control_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1737,7 +1818,7 @@ func (x *DoubledMetrics) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DoubledMetrics.ProtoReflect.Descriptor instead.
 func (*DoubledMetrics) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{12}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DoubledMetrics) GetTenant() string {
@@ -1778,7 +1859,7 @@ type RulerStatus struct {
 
 func (x *RulerStatus) Reset() {
 	*x = RulerStatus{}
-	mi := &file_clusterpb_control_proto_msgTypes[13]
+	mi := &file_clusterpb_control_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1790,7 +1871,7 @@ func (x *RulerStatus) String() string {
 func (*RulerStatus) ProtoMessage() {}
 
 func (x *RulerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[13]
+	mi := &file_clusterpb_control_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1803,7 +1884,7 @@ func (x *RulerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RulerStatus.ProtoReflect.Descriptor instead.
 func (*RulerStatus) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{13}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RulerStatus) GetReady() bool {
@@ -1886,7 +1967,7 @@ type UnreachableAlertmanager struct {
 
 func (x *UnreachableAlertmanager) Reset() {
 	*x = UnreachableAlertmanager{}
-	mi := &file_clusterpb_control_proto_msgTypes[14]
+	mi := &file_clusterpb_control_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1898,7 +1979,7 @@ func (x *UnreachableAlertmanager) String() string {
 func (*UnreachableAlertmanager) ProtoMessage() {}
 
 func (x *UnreachableAlertmanager) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[14]
+	mi := &file_clusterpb_control_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1911,7 +1992,7 @@ func (x *UnreachableAlertmanager) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnreachableAlertmanager.ProtoReflect.Descriptor instead.
 func (*UnreachableAlertmanager) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{14}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *UnreachableAlertmanager) GetSection() string {
@@ -1963,7 +2044,7 @@ type RuleGroupProblem struct {
 
 func (x *RuleGroupProblem) Reset() {
 	*x = RuleGroupProblem{}
-	mi := &file_clusterpb_control_proto_msgTypes[15]
+	mi := &file_clusterpb_control_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1975,7 +2056,7 @@ func (x *RuleGroupProblem) String() string {
 func (*RuleGroupProblem) ProtoMessage() {}
 
 func (x *RuleGroupProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[15]
+	mi := &file_clusterpb_control_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1988,7 +2069,7 @@ func (x *RuleGroupProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RuleGroupProblem.ProtoReflect.Descriptor instead.
 func (*RuleGroupProblem) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{15}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RuleGroupProblem) GetTenant() string {
@@ -2040,7 +2121,7 @@ type UndeliveredAlerts struct {
 
 func (x *UndeliveredAlerts) Reset() {
 	*x = UndeliveredAlerts{}
-	mi := &file_clusterpb_control_proto_msgTypes[16]
+	mi := &file_clusterpb_control_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2052,7 +2133,7 @@ func (x *UndeliveredAlerts) String() string {
 func (*UndeliveredAlerts) ProtoMessage() {}
 
 func (x *UndeliveredAlerts) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[16]
+	mi := &file_clusterpb_control_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2065,7 +2146,7 @@ func (x *UndeliveredAlerts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndeliveredAlerts.ProtoReflect.Descriptor instead.
 func (*UndeliveredAlerts) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{16}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *UndeliveredAlerts) GetTenant() string {
@@ -2119,7 +2200,7 @@ type ThrottledTenant struct {
 
 func (x *ThrottledTenant) Reset() {
 	*x = ThrottledTenant{}
-	mi := &file_clusterpb_control_proto_msgTypes[17]
+	mi := &file_clusterpb_control_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2131,7 +2212,7 @@ func (x *ThrottledTenant) String() string {
 func (*ThrottledTenant) ProtoMessage() {}
 
 func (x *ThrottledTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[17]
+	mi := &file_clusterpb_control_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2144,7 +2225,7 @@ func (x *ThrottledTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ThrottledTenant.ProtoReflect.Descriptor instead.
 func (*ThrottledTenant) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{17}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ThrottledTenant) GetTenant() string {
@@ -2224,7 +2305,7 @@ type MemoryShortage struct {
 
 func (x *MemoryShortage) Reset() {
 	*x = MemoryShortage{}
-	mi := &file_clusterpb_control_proto_msgTypes[18]
+	mi := &file_clusterpb_control_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2236,7 +2317,7 @@ func (x *MemoryShortage) String() string {
 func (*MemoryShortage) ProtoMessage() {}
 
 func (x *MemoryShortage) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[18]
+	mi := &file_clusterpb_control_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2249,7 +2330,7 @@ func (x *MemoryShortage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemoryShortage.ProtoReflect.Descriptor instead.
 func (*MemoryShortage) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{18}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *MemoryShortage) GetAgoMs() int64 {
@@ -2287,7 +2368,7 @@ type RecentDrops struct {
 
 func (x *RecentDrops) Reset() {
 	*x = RecentDrops{}
-	mi := &file_clusterpb_control_proto_msgTypes[19]
+	mi := &file_clusterpb_control_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2299,7 +2380,7 @@ func (x *RecentDrops) String() string {
 func (*RecentDrops) ProtoMessage() {}
 
 func (x *RecentDrops) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[19]
+	mi := &file_clusterpb_control_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2312,7 +2393,7 @@ func (x *RecentDrops) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecentDrops.ProtoReflect.Descriptor instead.
 func (*RecentDrops) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{19}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RecentDrops) GetBlocks() int64 {
@@ -2355,7 +2436,7 @@ type Erasure struct {
 
 func (x *Erasure) Reset() {
 	*x = Erasure{}
-	mi := &file_clusterpb_control_proto_msgTypes[20]
+	mi := &file_clusterpb_control_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2367,7 +2448,7 @@ func (x *Erasure) String() string {
 func (*Erasure) ProtoMessage() {}
 
 func (x *Erasure) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[20]
+	mi := &file_clusterpb_control_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2380,7 +2461,7 @@ func (x *Erasure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Erasure.ProtoReflect.Descriptor instead.
 func (*Erasure) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{20}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Erasure) GetThrough() uint64 {
@@ -2411,7 +2492,7 @@ type UnfinishedErasure struct {
 
 func (x *UnfinishedErasure) Reset() {
 	*x = UnfinishedErasure{}
-	mi := &file_clusterpb_control_proto_msgTypes[21]
+	mi := &file_clusterpb_control_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2423,7 +2504,7 @@ func (x *UnfinishedErasure) String() string {
 func (*UnfinishedErasure) ProtoMessage() {}
 
 func (x *UnfinishedErasure) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[21]
+	mi := &file_clusterpb_control_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2436,7 +2517,7 @@ func (x *UnfinishedErasure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnfinishedErasure.ProtoReflect.Descriptor instead.
 func (*UnfinishedErasure) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{21}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *UnfinishedErasure) GetIncarnation() uint64 {
@@ -2484,7 +2565,7 @@ type CatalogueStatus struct {
 
 func (x *CatalogueStatus) Reset() {
 	*x = CatalogueStatus{}
-	mi := &file_clusterpb_control_proto_msgTypes[22]
+	mi := &file_clusterpb_control_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2496,7 +2577,7 @@ func (x *CatalogueStatus) String() string {
 func (*CatalogueStatus) ProtoMessage() {}
 
 func (x *CatalogueStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[22]
+	mi := &file_clusterpb_control_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2509,7 +2590,7 @@ func (x *CatalogueStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatalogueStatus.ProtoReflect.Descriptor instead.
 func (*CatalogueStatus) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{22}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CatalogueStatus) GetListedMs() int64 {
@@ -2589,7 +2670,7 @@ type DoubtedBlocks struct {
 
 func (x *DoubtedBlocks) Reset() {
 	*x = DoubtedBlocks{}
-	mi := &file_clusterpb_control_proto_msgTypes[23]
+	mi := &file_clusterpb_control_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2601,7 +2682,7 @@ func (x *DoubtedBlocks) String() string {
 func (*DoubtedBlocks) ProtoMessage() {}
 
 func (x *DoubtedBlocks) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[23]
+	mi := &file_clusterpb_control_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2614,7 +2695,7 @@ func (x *DoubtedBlocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DoubtedBlocks.ProtoReflect.Descriptor instead.
 func (*DoubtedBlocks) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{23}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *DoubtedBlocks) GetTenant() string {
@@ -2657,7 +2738,7 @@ type ClaimStatus struct {
 
 func (x *ClaimStatus) Reset() {
 	*x = ClaimStatus{}
-	mi := &file_clusterpb_control_proto_msgTypes[24]
+	mi := &file_clusterpb_control_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2669,7 +2750,7 @@ func (x *ClaimStatus) String() string {
 func (*ClaimStatus) ProtoMessage() {}
 
 func (x *ClaimStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[24]
+	mi := &file_clusterpb_control_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2682,7 +2763,7 @@ func (x *ClaimStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimStatus.ProtoReflect.Descriptor instead.
 func (*ClaimStatus) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{24}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ClaimStatus) GetCounter() uint64 {
@@ -2745,7 +2826,7 @@ type Compaction struct {
 
 func (x *Compaction) Reset() {
 	*x = Compaction{}
-	mi := &file_clusterpb_control_proto_msgTypes[25]
+	mi := &file_clusterpb_control_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2757,7 +2838,7 @@ func (x *Compaction) String() string {
 func (*Compaction) ProtoMessage() {}
 
 func (x *Compaction) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[25]
+	mi := &file_clusterpb_control_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2770,7 +2851,7 @@ func (x *Compaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compaction.ProtoReflect.Descriptor instead.
 func (*Compaction) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{25}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Compaction) GetReady() bool {
@@ -2842,7 +2923,7 @@ type DirectReads struct {
 
 func (x *DirectReads) Reset() {
 	*x = DirectReads{}
-	mi := &file_clusterpb_control_proto_msgTypes[26]
+	mi := &file_clusterpb_control_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2854,7 +2935,7 @@ func (x *DirectReads) String() string {
 func (*DirectReads) ProtoMessage() {}
 
 func (x *DirectReads) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[26]
+	mi := &file_clusterpb_control_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2867,7 +2948,7 @@ func (x *DirectReads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DirectReads.ProtoReflect.Descriptor instead.
 func (*DirectReads) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{26}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *DirectReads) GetCacheBytes() int64 {
@@ -2928,7 +3009,7 @@ type BucketSummary struct {
 
 func (x *BucketSummary) Reset() {
 	*x = BucketSummary{}
-	mi := &file_clusterpb_control_proto_msgTypes[27]
+	mi := &file_clusterpb_control_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2940,7 +3021,7 @@ func (x *BucketSummary) String() string {
 func (*BucketSummary) ProtoMessage() {}
 
 func (x *BucketSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[27]
+	mi := &file_clusterpb_control_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2953,7 +3034,7 @@ func (x *BucketSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BucketSummary.ProtoReflect.Descriptor instead.
 func (*BucketSummary) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{27}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *BucketSummary) GetBlocks() int64 {
@@ -3086,7 +3167,7 @@ type AddedLabels struct {
 
 func (x *AddedLabels) Reset() {
 	*x = AddedLabels{}
-	mi := &file_clusterpb_control_proto_msgTypes[28]
+	mi := &file_clusterpb_control_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3098,7 +3179,7 @@ func (x *AddedLabels) String() string {
 func (*AddedLabels) ProtoMessage() {}
 
 func (x *AddedLabels) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[28]
+	mi := &file_clusterpb_control_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3111,7 +3192,7 @@ func (x *AddedLabels) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddedLabels.ProtoReflect.Descriptor instead.
 func (*AddedLabels) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{28}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *AddedLabels) GetTenant() string {
@@ -3138,7 +3219,7 @@ type SomeBlocks struct {
 
 func (x *SomeBlocks) Reset() {
 	*x = SomeBlocks{}
-	mi := &file_clusterpb_control_proto_msgTypes[29]
+	mi := &file_clusterpb_control_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3150,7 +3231,7 @@ func (x *SomeBlocks) String() string {
 func (*SomeBlocks) ProtoMessage() {}
 
 func (x *SomeBlocks) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[29]
+	mi := &file_clusterpb_control_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3163,7 +3244,7 @@ func (x *SomeBlocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SomeBlocks.ProtoReflect.Descriptor instead.
 func (*SomeBlocks) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{29}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SomeBlocks) GetCount() int64 {
@@ -3195,7 +3276,7 @@ type StoreGateway struct {
 
 func (x *StoreGateway) Reset() {
 	*x = StoreGateway{}
-	mi := &file_clusterpb_control_proto_msgTypes[30]
+	mi := &file_clusterpb_control_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3207,7 +3288,7 @@ func (x *StoreGateway) String() string {
 func (*StoreGateway) ProtoMessage() {}
 
 func (x *StoreGateway) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[30]
+	mi := &file_clusterpb_control_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3220,7 +3301,7 @@ func (x *StoreGateway) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreGateway.ProtoReflect.Descriptor instead.
 func (*StoreGateway) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{30}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *StoreGateway) GetAddress() string {
@@ -3265,7 +3346,7 @@ type TenantLoss struct {
 
 func (x *TenantLoss) Reset() {
 	*x = TenantLoss{}
-	mi := &file_clusterpb_control_proto_msgTypes[31]
+	mi := &file_clusterpb_control_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3277,7 +3358,7 @@ func (x *TenantLoss) String() string {
 func (*TenantLoss) ProtoMessage() {}
 
 func (x *TenantLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[31]
+	mi := &file_clusterpb_control_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3290,7 +3371,7 @@ func (x *TenantLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantLoss.ProtoReflect.Descriptor instead.
 func (*TenantLoss) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{31}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *TenantLoss) GetTenant() string {
@@ -3334,7 +3415,7 @@ type UnpromotedAttributes struct {
 
 func (x *UnpromotedAttributes) Reset() {
 	*x = UnpromotedAttributes{}
-	mi := &file_clusterpb_control_proto_msgTypes[32]
+	mi := &file_clusterpb_control_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3346,7 +3427,7 @@ func (x *UnpromotedAttributes) String() string {
 func (*UnpromotedAttributes) ProtoMessage() {}
 
 func (x *UnpromotedAttributes) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[32]
+	mi := &file_clusterpb_control_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3359,7 +3440,7 @@ func (x *UnpromotedAttributes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpromotedAttributes.ProtoReflect.Descriptor instead.
 func (*UnpromotedAttributes) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{32}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *UnpromotedAttributes) GetTenant() string {
@@ -3388,7 +3469,7 @@ type TenantMetric struct {
 
 func (x *TenantMetric) Reset() {
 	*x = TenantMetric{}
-	mi := &file_clusterpb_control_proto_msgTypes[33]
+	mi := &file_clusterpb_control_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3400,7 +3481,7 @@ func (x *TenantMetric) String() string {
 func (*TenantMetric) ProtoMessage() {}
 
 func (x *TenantMetric) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[33]
+	mi := &file_clusterpb_control_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3413,7 +3494,7 @@ func (x *TenantMetric) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantMetric.ProtoReflect.Descriptor instead.
 func (*TenantMetric) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{33}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *TenantMetric) GetTenant() string {
@@ -3445,7 +3526,7 @@ type RefusedTenant struct {
 
 func (x *RefusedTenant) Reset() {
 	*x = RefusedTenant{}
-	mi := &file_clusterpb_control_proto_msgTypes[34]
+	mi := &file_clusterpb_control_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3457,7 +3538,7 @@ func (x *RefusedTenant) String() string {
 func (*RefusedTenant) ProtoMessage() {}
 
 func (x *RefusedTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[34]
+	mi := &file_clusterpb_control_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3470,7 +3551,7 @@ func (x *RefusedTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusedTenant.ProtoReflect.Descriptor instead.
 func (*RefusedTenant) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{34}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RefusedTenant) GetTenant() string {
@@ -3524,7 +3605,7 @@ type Repair struct {
 
 func (x *Repair) Reset() {
 	*x = Repair{}
-	mi := &file_clusterpb_control_proto_msgTypes[35]
+	mi := &file_clusterpb_control_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3536,7 +3617,7 @@ func (x *Repair) String() string {
 func (*Repair) ProtoMessage() {}
 
 func (x *Repair) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[35]
+	mi := &file_clusterpb_control_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3549,7 +3630,7 @@ func (x *Repair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repair.ProtoReflect.Descriptor instead.
 func (*Repair) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{35}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Repair) GetSinceMs() int64 {
@@ -3631,7 +3712,7 @@ type Gap struct {
 
 func (x *Gap) Reset() {
 	*x = Gap{}
-	mi := &file_clusterpb_control_proto_msgTypes[36]
+	mi := &file_clusterpb_control_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3643,7 +3724,7 @@ func (x *Gap) String() string {
 func (*Gap) ProtoMessage() {}
 
 func (x *Gap) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[36]
+	mi := &file_clusterpb_control_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3656,7 +3737,7 @@ func (x *Gap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gap.ProtoReflect.Descriptor instead.
 func (*Gap) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{36}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Gap) GetRing() uint64 {
@@ -3745,7 +3826,7 @@ type Watermark struct {
 
 func (x *Watermark) Reset() {
 	*x = Watermark{}
-	mi := &file_clusterpb_control_proto_msgTypes[37]
+	mi := &file_clusterpb_control_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3757,7 +3838,7 @@ func (x *Watermark) String() string {
 func (*Watermark) ProtoMessage() {}
 
 func (x *Watermark) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[37]
+	mi := &file_clusterpb_control_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3770,7 +3851,7 @@ func (x *Watermark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Watermark.ProtoReflect.Descriptor instead.
 func (*Watermark) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{37}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Watermark) GetRevision() uint64 {
@@ -3813,7 +3894,7 @@ type MissedStore struct {
 
 func (x *MissedStore) Reset() {
 	*x = MissedStore{}
-	mi := &file_clusterpb_control_proto_msgTypes[38]
+	mi := &file_clusterpb_control_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3825,7 +3906,7 @@ func (x *MissedStore) String() string {
 func (*MissedStore) ProtoMessage() {}
 
 func (x *MissedStore) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[38]
+	mi := &file_clusterpb_control_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3838,7 +3919,7 @@ func (x *MissedStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissedStore.ProtoReflect.Descriptor instead.
 func (*MissedStore) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{38}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *MissedStore) GetStore() []byte {
@@ -3897,7 +3978,7 @@ type DamagedBlock struct {
 
 func (x *DamagedBlock) Reset() {
 	*x = DamagedBlock{}
-	mi := &file_clusterpb_control_proto_msgTypes[39]
+	mi := &file_clusterpb_control_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3909,7 +3990,7 @@ func (x *DamagedBlock) String() string {
 func (*DamagedBlock) ProtoMessage() {}
 
 func (x *DamagedBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[39]
+	mi := &file_clusterpb_control_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3922,7 +4003,7 @@ func (x *DamagedBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamagedBlock.ProtoReflect.Descriptor instead.
 func (*DamagedBlock) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{39}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *DamagedBlock) GetTenant() string {
@@ -3964,7 +4045,7 @@ type ClosedTenant struct {
 
 func (x *ClosedTenant) Reset() {
 	*x = ClosedTenant{}
-	mi := &file_clusterpb_control_proto_msgTypes[40]
+	mi := &file_clusterpb_control_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3976,7 +4057,7 @@ func (x *ClosedTenant) String() string {
 func (*ClosedTenant) ProtoMessage() {}
 
 func (x *ClosedTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[40]
+	mi := &file_clusterpb_control_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3989,7 +4070,7 @@ func (x *ClosedTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClosedTenant.ProtoReflect.Descriptor instead.
 func (*ClosedTenant) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{40}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ClosedTenant) GetTenant() string {
@@ -4032,7 +4113,7 @@ type KnownGeneration struct {
 
 func (x *KnownGeneration) Reset() {
 	*x = KnownGeneration{}
-	mi := &file_clusterpb_control_proto_msgTypes[41]
+	mi := &file_clusterpb_control_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4044,7 +4125,7 @@ func (x *KnownGeneration) String() string {
 func (*KnownGeneration) ProtoMessage() {}
 
 func (x *KnownGeneration) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[41]
+	mi := &file_clusterpb_control_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4057,7 +4138,7 @@ func (x *KnownGeneration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KnownGeneration.ProtoReflect.Descriptor instead.
 func (*KnownGeneration) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{41}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *KnownGeneration) GetGeneration() uint64 {
@@ -4138,7 +4219,7 @@ type KeptStore struct {
 
 func (x *KeptStore) Reset() {
 	*x = KeptStore{}
-	mi := &file_clusterpb_control_proto_msgTypes[42]
+	mi := &file_clusterpb_control_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4150,7 +4231,7 @@ func (x *KeptStore) String() string {
 func (*KeptStore) ProtoMessage() {}
 
 func (x *KeptStore) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[42]
+	mi := &file_clusterpb_control_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4163,7 +4244,7 @@ func (x *KeptStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptStore.ProtoReflect.Descriptor instead.
 func (*KeptStore) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{42}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *KeptStore) GetStore() uint32 {
@@ -4230,7 +4311,7 @@ type TokenRequest struct {
 
 func (x *TokenRequest) Reset() {
 	*x = TokenRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[43]
+	mi := &file_clusterpb_control_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4242,7 +4323,7 @@ func (x *TokenRequest) String() string {
 func (*TokenRequest) ProtoMessage() {}
 
 func (x *TokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[43]
+	mi := &file_clusterpb_control_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4255,7 +4336,7 @@ func (x *TokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenRequest.ProtoReflect.Descriptor instead.
 func (*TokenRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{43}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *TokenRequest) GetTenant() uint64 {
@@ -4320,7 +4401,7 @@ type TokenLease struct {
 
 func (x *TokenLease) Reset() {
 	*x = TokenLease{}
-	mi := &file_clusterpb_control_proto_msgTypes[44]
+	mi := &file_clusterpb_control_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4332,7 +4413,7 @@ func (x *TokenLease) String() string {
 func (*TokenLease) ProtoMessage() {}
 
 func (x *TokenLease) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[44]
+	mi := &file_clusterpb_control_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4345,7 +4426,7 @@ func (x *TokenLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenLease.ProtoReflect.Descriptor instead.
 func (*TokenLease) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{44}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *TokenLease) GetTokens() uint64 {
@@ -4386,7 +4467,7 @@ type Guards struct {
 
 func (x *Guards) Reset() {
 	*x = Guards{}
-	mi := &file_clusterpb_control_proto_msgTypes[45]
+	mi := &file_clusterpb_control_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4398,7 +4479,7 @@ func (x *Guards) String() string {
 func (*Guards) ProtoMessage() {}
 
 func (x *Guards) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[45]
+	mi := &file_clusterpb_control_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4411,7 +4492,7 @@ func (x *Guards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Guards.ProtoReflect.Descriptor instead.
 func (*Guards) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{45}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Guards) GetRaftFreeBytes() int64 {
@@ -4480,7 +4561,7 @@ type TenantSizeRequest struct {
 
 func (x *TenantSizeRequest) Reset() {
 	*x = TenantSizeRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[46]
+	mi := &file_clusterpb_control_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4492,7 +4573,7 @@ func (x *TenantSizeRequest) String() string {
 func (*TenantSizeRequest) ProtoMessage() {}
 
 func (x *TenantSizeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[46]
+	mi := &file_clusterpb_control_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4505,7 +4586,7 @@ func (x *TenantSizeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantSizeRequest.ProtoReflect.Descriptor instead.
 func (*TenantSizeRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{46}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *TenantSizeRequest) GetTenant() string {
@@ -4535,7 +4616,7 @@ type TenantSizeResponse struct {
 
 func (x *TenantSizeResponse) Reset() {
 	*x = TenantSizeResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[47]
+	mi := &file_clusterpb_control_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4547,7 +4628,7 @@ func (x *TenantSizeResponse) String() string {
 func (*TenantSizeResponse) ProtoMessage() {}
 
 func (x *TenantSizeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[47]
+	mi := &file_clusterpb_control_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4560,7 +4641,7 @@ func (x *TenantSizeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantSizeResponse.ProtoReflect.Descriptor instead.
 func (*TenantSizeResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{47}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *TenantSizeResponse) GetSeries() int64 {
@@ -4585,7 +4666,7 @@ type LogRequest struct {
 
 func (x *LogRequest) Reset() {
 	*x = LogRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[48]
+	mi := &file_clusterpb_control_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4597,7 +4678,7 @@ func (x *LogRequest) String() string {
 func (*LogRequest) ProtoMessage() {}
 
 func (x *LogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[48]
+	mi := &file_clusterpb_control_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4610,7 +4691,7 @@ func (x *LogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogRequest.ProtoReflect.Descriptor instead.
 func (*LogRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{48}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{49}
 }
 
 type LogResponse struct {
@@ -4633,7 +4714,7 @@ type LogResponse struct {
 
 func (x *LogResponse) Reset() {
 	*x = LogResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[49]
+	mi := &file_clusterpb_control_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4645,7 +4726,7 @@ func (x *LogResponse) String() string {
 func (*LogResponse) ProtoMessage() {}
 
 func (x *LogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[49]
+	mi := &file_clusterpb_control_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4658,7 +4739,7 @@ func (x *LogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogResponse.ProtoReflect.Descriptor instead.
 func (*LogResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{49}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *LogResponse) GetNode() string {
@@ -4730,7 +4811,7 @@ type HeartbeatRequest struct {
 
 func (x *HeartbeatRequest) Reset() {
 	*x = HeartbeatRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[50]
+	mi := &file_clusterpb_control_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4742,7 +4823,7 @@ func (x *HeartbeatRequest) String() string {
 func (*HeartbeatRequest) ProtoMessage() {}
 
 func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[50]
+	mi := &file_clusterpb_control_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4755,7 +4836,7 @@ func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*HeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{50}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *HeartbeatRequest) GetReport() *Report {
@@ -4810,7 +4891,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[51]
+	mi := &file_clusterpb_control_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4822,7 +4903,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[51]
+	mi := &file_clusterpb_control_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4835,7 +4916,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{51}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *HeartbeatResponse) GetClockMs() int64 {
@@ -4945,7 +5026,7 @@ type Health struct {
 
 func (x *Health) Reset() {
 	*x = Health{}
-	mi := &file_clusterpb_control_proto_msgTypes[52]
+	mi := &file_clusterpb_control_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4957,7 +5038,7 @@ func (x *Health) String() string {
 func (*Health) ProtoMessage() {}
 
 func (x *Health) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[52]
+	mi := &file_clusterpb_control_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4970,7 +5051,7 @@ func (x *Health) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Health.ProtoReflect.Descriptor instead.
 func (*Health) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{52}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Health) GetReport() *Report {
@@ -5041,7 +5122,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[53]
+	mi := &file_clusterpb_control_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5053,7 +5134,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[53]
+	mi := &file_clusterpb_control_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5066,7 +5147,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{53}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *PingRequest) GetClusterId() string {
@@ -5104,7 +5185,7 @@ type PingResponse struct {
 
 func (x *PingResponse) Reset() {
 	*x = PingResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[54]
+	mi := &file_clusterpb_control_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5116,7 +5197,7 @@ func (x *PingResponse) String() string {
 func (*PingResponse) ProtoMessage() {}
 
 func (x *PingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[54]
+	mi := &file_clusterpb_control_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5129,7 +5210,7 @@ func (x *PingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingResponse.ProtoReflect.Descriptor instead.
 func (*PingResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{54}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *PingResponse) GetNode() string {
@@ -5176,7 +5257,7 @@ type HandOverRequest struct {
 
 func (x *HandOverRequest) Reset() {
 	*x = HandOverRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[55]
+	mi := &file_clusterpb_control_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5188,7 +5269,7 @@ func (x *HandOverRequest) String() string {
 func (*HandOverRequest) ProtoMessage() {}
 
 func (x *HandOverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[55]
+	mi := &file_clusterpb_control_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5201,7 +5282,7 @@ func (x *HandOverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOverRequest.ProtoReflect.Descriptor instead.
 func (*HandOverRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{55}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *HandOverRequest) GetCaKey() []byte {
@@ -5219,7 +5300,7 @@ type HandOverResponse struct {
 
 func (x *HandOverResponse) Reset() {
 	*x = HandOverResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[56]
+	mi := &file_clusterpb_control_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5231,7 +5312,7 @@ func (x *HandOverResponse) String() string {
 func (*HandOverResponse) ProtoMessage() {}
 
 func (x *HandOverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[56]
+	mi := &file_clusterpb_control_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5244,7 +5325,7 @@ func (x *HandOverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOverResponse.ProtoReflect.Descriptor instead.
 func (*HandOverResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{56}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{57}
 }
 
 type HandLeadershipRequest struct {
@@ -5259,7 +5340,7 @@ type HandLeadershipRequest struct {
 
 func (x *HandLeadershipRequest) Reset() {
 	*x = HandLeadershipRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[57]
+	mi := &file_clusterpb_control_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5271,7 +5352,7 @@ func (x *HandLeadershipRequest) String() string {
 func (*HandLeadershipRequest) ProtoMessage() {}
 
 func (x *HandLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[57]
+	mi := &file_clusterpb_control_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5284,7 +5365,7 @@ func (x *HandLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*HandLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{57}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *HandLeadershipRequest) GetTo() string {
@@ -5311,7 +5392,7 @@ type HandLeadershipResponse struct {
 
 func (x *HandLeadershipResponse) Reset() {
 	*x = HandLeadershipResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[58]
+	mi := &file_clusterpb_control_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5323,7 +5404,7 @@ func (x *HandLeadershipResponse) String() string {
 func (*HandLeadershipResponse) ProtoMessage() {}
 
 func (x *HandLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[58]
+	mi := &file_clusterpb_control_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5336,7 +5417,7 @@ func (x *HandLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*HandLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{58}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *HandLeadershipResponse) GetLeader() string {
@@ -5366,7 +5447,7 @@ type RenewRequest struct {
 
 func (x *RenewRequest) Reset() {
 	*x = RenewRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[59]
+	mi := &file_clusterpb_control_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5378,7 +5459,7 @@ func (x *RenewRequest) String() string {
 func (*RenewRequest) ProtoMessage() {}
 
 func (x *RenewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[59]
+	mi := &file_clusterpb_control_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5391,7 +5472,7 @@ func (x *RenewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewRequest.ProtoReflect.Descriptor instead.
 func (*RenewRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{59}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *RenewRequest) GetCsr() []byte {
@@ -5424,7 +5505,7 @@ type RenewResponse struct {
 
 func (x *RenewResponse) Reset() {
 	*x = RenewResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[60]
+	mi := &file_clusterpb_control_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5436,7 +5517,7 @@ func (x *RenewResponse) String() string {
 func (*RenewResponse) ProtoMessage() {}
 
 func (x *RenewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[60]
+	mi := &file_clusterpb_control_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5449,7 +5530,7 @@ func (x *RenewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewResponse.ProtoReflect.Descriptor instead.
 func (*RenewResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{60}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *RenewResponse) GetCertificates() []byte {
@@ -5471,7 +5552,7 @@ type RenewLateRequest struct {
 
 func (x *RenewLateRequest) Reset() {
 	*x = RenewLateRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[61]
+	mi := &file_clusterpb_control_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5483,7 +5564,7 @@ func (x *RenewLateRequest) String() string {
 func (*RenewLateRequest) ProtoMessage() {}
 
 func (x *RenewLateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[61]
+	mi := &file_clusterpb_control_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5496,7 +5577,7 @@ func (x *RenewLateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLateRequest.ProtoReflect.Descriptor instead.
 func (*RenewLateRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{61}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *RenewLateRequest) GetCsr() []byte {
@@ -5524,7 +5605,7 @@ type RenewLateResponse struct {
 
 func (x *RenewLateResponse) Reset() {
 	*x = RenewLateResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[62]
+	mi := &file_clusterpb_control_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5536,7 +5617,7 @@ func (x *RenewLateResponse) String() string {
 func (*RenewLateResponse) ProtoMessage() {}
 
 func (x *RenewLateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[62]
+	mi := &file_clusterpb_control_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5549,7 +5630,7 @@ func (x *RenewLateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLateResponse.ProtoReflect.Descriptor instead.
 func (*RenewLateResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{62}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *RenewLateResponse) GetCertificates() []byte {
@@ -5603,7 +5684,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[63]
+	mi := &file_clusterpb_control_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5615,7 +5696,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[63]
+	mi := &file_clusterpb_control_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5628,7 +5709,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{63}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *JoinRequest) GetToken() string {
@@ -5775,7 +5856,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[64]
+	mi := &file_clusterpb_control_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5787,7 +5868,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[64]
+	mi := &file_clusterpb_control_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5800,7 +5881,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{64}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *JoinResponse) GetCertificate() []byte {
@@ -5873,7 +5954,7 @@ type Announcement struct {
 
 func (x *Announcement) Reset() {
 	*x = Announcement{}
-	mi := &file_clusterpb_control_proto_msgTypes[65]
+	mi := &file_clusterpb_control_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5885,7 +5966,7 @@ func (x *Announcement) String() string {
 func (*Announcement) ProtoMessage() {}
 
 func (x *Announcement) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[65]
+	mi := &file_clusterpb_control_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5898,7 +5979,7 @@ func (x *Announcement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Announcement.ProtoReflect.Descriptor instead.
 func (*Announcement) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{65}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Announcement) GetNode() string {
@@ -5942,7 +6023,7 @@ type GreetRequest struct {
 
 func (x *GreetRequest) Reset() {
 	*x = GreetRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[66]
+	mi := &file_clusterpb_control_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5954,7 +6035,7 @@ func (x *GreetRequest) String() string {
 func (*GreetRequest) ProtoMessage() {}
 
 func (x *GreetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[66]
+	mi := &file_clusterpb_control_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5967,7 +6048,7 @@ func (x *GreetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GreetRequest.ProtoReflect.Descriptor instead.
 func (*GreetRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{66}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *GreetRequest) GetCaller() *Announcement {
@@ -6012,7 +6093,7 @@ type GreetResponse struct {
 
 func (x *GreetResponse) Reset() {
 	*x = GreetResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[67]
+	mi := &file_clusterpb_control_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6024,7 +6105,7 @@ func (x *GreetResponse) String() string {
 func (*GreetResponse) ProtoMessage() {}
 
 func (x *GreetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[67]
+	mi := &file_clusterpb_control_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6037,7 +6118,7 @@ func (x *GreetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GreetResponse.ProtoReflect.Descriptor instead.
 func (*GreetResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{67}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *GreetResponse) GetMe() *Announcement {
@@ -6087,7 +6168,7 @@ type Dismissal struct {
 
 func (x *Dismissal) Reset() {
 	*x = Dismissal{}
-	mi := &file_clusterpb_control_proto_msgTypes[68]
+	mi := &file_clusterpb_control_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6099,7 +6180,7 @@ func (x *Dismissal) String() string {
 func (*Dismissal) ProtoMessage() {}
 
 func (x *Dismissal) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[68]
+	mi := &file_clusterpb_control_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6112,7 +6193,7 @@ func (x *Dismissal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dismissal.ProtoReflect.Descriptor instead.
 func (*Dismissal) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{68}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Dismissal) GetKind() Dismissal_Kind {
@@ -6208,7 +6289,7 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\"\x10\n" +
 	"\x0eBarrierRequest\"-\n" +
 	"\x0fBarrierResponse\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x04R\brevision\"\x87\x1d\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\"\x85\x1e\n" +
 	"\x06Report\x12!\n" +
 	"\fbucket_error\x18d \x01(\tR\vbucketError\x12*\n" +
 	"\x11bucket_failing_ms\x18e \x01(\x03R\x0fbucketFailingMs\x12\x1c\n" +
@@ -6302,7 +6383,13 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\n" +
 	"self_check\x18\xfa\x01 \x01(\v2\x1c.muster.cluster.v1.SelfCheckR\tselfCheck\x12\x17\n" +
 	"\x06serves\x18\xfb\x01 \x01(\bR\x06serves\x12V\n" +
-	"\x13served_certificates\x18\xfc\x01 \x03(\v2$.muster.cluster.v1.ServedCertificateR\x12servedCertificatesJ\x04\b\\\x10]\"\xac\x01\n" +
+	"\x13served_certificates\x18\xfc\x01 \x03(\v2$.muster.cluster.v1.ServedCertificateR\x12servedCertificates\x12P\n" +
+	"\x11untrusted_clients\x18\x84\x02 \x03(\v2\".muster.cluster.v1.UntrustedClientR\x10untrustedClients\x12*\n" +
+	"\x10initial_networks\x18\x85\x02 \x03(\tR\x0finitialNetworksJ\x04\b\\\x10]\"W\n" +
+	"\x0fUntrustedClient\x12\x18\n" +
+	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x16\n" +
+	"\x06writes\x18\x02 \x01(\bR\x06writes\x12\x12\n" +
+	"\x04host\x18\x03 \x01(\tR\x04host\"\xac\x01\n" +
 	"\x11ServedCertificate\x12\x12\n" +
 	"\x04flag\x18\x01 \x01(\tR\x04flag\x12\"\n" +
 	"\rnot_before_ms\x18\x02 \x01(\x03R\vnotBeforeMs\x12 \n" +
@@ -6771,7 +6858,7 @@ func file_clusterpb_control_proto_rawDescGZIP() []byte {
 }
 
 var file_clusterpb_control_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_clusterpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
+var file_clusterpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 72)
 var file_clusterpb_control_proto_goTypes = []any{
 	(Refusal_Kind)(0),               // 0: muster.cluster.v1.Refusal.Kind
 	(TenantLoss_Kind)(0),            // 1: muster.cluster.v1.TenantLoss.Kind
@@ -6782,189 +6869,191 @@ var file_clusterpb_control_proto_goTypes = []any{
 	(*BarrierRequest)(nil),          // 6: muster.cluster.v1.BarrierRequest
 	(*BarrierResponse)(nil),         // 7: muster.cluster.v1.BarrierResponse
 	(*Report)(nil),                  // 8: muster.cluster.v1.Report
-	(*ServedCertificate)(nil),       // 9: muster.cluster.v1.ServedCertificate
-	(*SelfCheck)(nil),               // 10: muster.cluster.v1.SelfCheck
-	(*Link)(nil),                    // 11: muster.cluster.v1.Link
-	(*Impairment)(nil),              // 12: muster.cluster.v1.Impairment
-	(*Condition)(nil),               // 13: muster.cluster.v1.Condition
-	(*TakenAddress)(nil),            // 14: muster.cluster.v1.TakenAddress
-	(*DoubledMetrics)(nil),          // 15: muster.cluster.v1.DoubledMetrics
-	(*RulerStatus)(nil),             // 16: muster.cluster.v1.RulerStatus
-	(*UnreachableAlertmanager)(nil), // 17: muster.cluster.v1.UnreachableAlertmanager
-	(*RuleGroupProblem)(nil),        // 18: muster.cluster.v1.RuleGroupProblem
-	(*UndeliveredAlerts)(nil),       // 19: muster.cluster.v1.UndeliveredAlerts
-	(*ThrottledTenant)(nil),         // 20: muster.cluster.v1.ThrottledTenant
-	(*MemoryShortage)(nil),          // 21: muster.cluster.v1.MemoryShortage
-	(*RecentDrops)(nil),             // 22: muster.cluster.v1.RecentDrops
-	(*Erasure)(nil),                 // 23: muster.cluster.v1.Erasure
-	(*UnfinishedErasure)(nil),       // 24: muster.cluster.v1.UnfinishedErasure
-	(*CatalogueStatus)(nil),         // 25: muster.cluster.v1.CatalogueStatus
-	(*DoubtedBlocks)(nil),           // 26: muster.cluster.v1.DoubtedBlocks
-	(*ClaimStatus)(nil),             // 27: muster.cluster.v1.ClaimStatus
-	(*Compaction)(nil),              // 28: muster.cluster.v1.Compaction
-	(*DirectReads)(nil),             // 29: muster.cluster.v1.DirectReads
-	(*BucketSummary)(nil),           // 30: muster.cluster.v1.BucketSummary
-	(*AddedLabels)(nil),             // 31: muster.cluster.v1.AddedLabels
-	(*SomeBlocks)(nil),              // 32: muster.cluster.v1.SomeBlocks
-	(*StoreGateway)(nil),            // 33: muster.cluster.v1.StoreGateway
-	(*TenantLoss)(nil),              // 34: muster.cluster.v1.TenantLoss
-	(*UnpromotedAttributes)(nil),    // 35: muster.cluster.v1.UnpromotedAttributes
-	(*TenantMetric)(nil),            // 36: muster.cluster.v1.TenantMetric
-	(*RefusedTenant)(nil),           // 37: muster.cluster.v1.RefusedTenant
-	(*Repair)(nil),                  // 38: muster.cluster.v1.Repair
-	(*Gap)(nil),                     // 39: muster.cluster.v1.Gap
-	(*Watermark)(nil),               // 40: muster.cluster.v1.Watermark
-	(*MissedStore)(nil),             // 41: muster.cluster.v1.MissedStore
-	(*DamagedBlock)(nil),            // 42: muster.cluster.v1.DamagedBlock
-	(*ClosedTenant)(nil),            // 43: muster.cluster.v1.ClosedTenant
-	(*KnownGeneration)(nil),         // 44: muster.cluster.v1.KnownGeneration
-	(*KeptStore)(nil),               // 45: muster.cluster.v1.KeptStore
-	(*TokenRequest)(nil),            // 46: muster.cluster.v1.TokenRequest
-	(*TokenLease)(nil),              // 47: muster.cluster.v1.TokenLease
-	(*Guards)(nil),                  // 48: muster.cluster.v1.Guards
-	(*TenantSizeRequest)(nil),       // 49: muster.cluster.v1.TenantSizeRequest
-	(*TenantSizeResponse)(nil),      // 50: muster.cluster.v1.TenantSizeResponse
-	(*LogRequest)(nil),              // 51: muster.cluster.v1.LogRequest
-	(*LogResponse)(nil),             // 52: muster.cluster.v1.LogResponse
-	(*HeartbeatRequest)(nil),        // 53: muster.cluster.v1.HeartbeatRequest
-	(*HeartbeatResponse)(nil),       // 54: muster.cluster.v1.HeartbeatResponse
-	(*Health)(nil),                  // 55: muster.cluster.v1.Health
-	(*PingRequest)(nil),             // 56: muster.cluster.v1.PingRequest
-	(*PingResponse)(nil),            // 57: muster.cluster.v1.PingResponse
-	(*HandOverRequest)(nil),         // 58: muster.cluster.v1.HandOverRequest
-	(*HandOverResponse)(nil),        // 59: muster.cluster.v1.HandOverResponse
-	(*HandLeadershipRequest)(nil),   // 60: muster.cluster.v1.HandLeadershipRequest
-	(*HandLeadershipResponse)(nil),  // 61: muster.cluster.v1.HandLeadershipResponse
-	(*RenewRequest)(nil),            // 62: muster.cluster.v1.RenewRequest
-	(*RenewResponse)(nil),           // 63: muster.cluster.v1.RenewResponse
-	(*RenewLateRequest)(nil),        // 64: muster.cluster.v1.RenewLateRequest
-	(*RenewLateResponse)(nil),       // 65: muster.cluster.v1.RenewLateResponse
-	(*JoinRequest)(nil),             // 66: muster.cluster.v1.JoinRequest
-	(*JoinResponse)(nil),            // 67: muster.cluster.v1.JoinResponse
-	(*Announcement)(nil),            // 68: muster.cluster.v1.Announcement
-	(*GreetRequest)(nil),            // 69: muster.cluster.v1.GreetRequest
-	(*GreetResponse)(nil),           // 70: muster.cluster.v1.GreetResponse
-	(*Dismissal)(nil),               // 71: muster.cluster.v1.Dismissal
-	nil,                             // 72: muster.cluster.v1.CatalogueStatus.ImportsEntry
-	nil,                             // 73: muster.cluster.v1.BucketSummary.TenantBytesEntry
-	(*Command)(nil),                 // 74: muster.cluster.v1.Command
-	(*UploadProgress)(nil),          // 75: muster.cluster.v1.UploadProgress
-	(*ShardCount)(nil),              // 76: muster.cluster.v1.ShardCount
-	(*Member)(nil),                  // 77: muster.cluster.v1.Member
+	(*UntrustedClient)(nil),         // 9: muster.cluster.v1.UntrustedClient
+	(*ServedCertificate)(nil),       // 10: muster.cluster.v1.ServedCertificate
+	(*SelfCheck)(nil),               // 11: muster.cluster.v1.SelfCheck
+	(*Link)(nil),                    // 12: muster.cluster.v1.Link
+	(*Impairment)(nil),              // 13: muster.cluster.v1.Impairment
+	(*Condition)(nil),               // 14: muster.cluster.v1.Condition
+	(*TakenAddress)(nil),            // 15: muster.cluster.v1.TakenAddress
+	(*DoubledMetrics)(nil),          // 16: muster.cluster.v1.DoubledMetrics
+	(*RulerStatus)(nil),             // 17: muster.cluster.v1.RulerStatus
+	(*UnreachableAlertmanager)(nil), // 18: muster.cluster.v1.UnreachableAlertmanager
+	(*RuleGroupProblem)(nil),        // 19: muster.cluster.v1.RuleGroupProblem
+	(*UndeliveredAlerts)(nil),       // 20: muster.cluster.v1.UndeliveredAlerts
+	(*ThrottledTenant)(nil),         // 21: muster.cluster.v1.ThrottledTenant
+	(*MemoryShortage)(nil),          // 22: muster.cluster.v1.MemoryShortage
+	(*RecentDrops)(nil),             // 23: muster.cluster.v1.RecentDrops
+	(*Erasure)(nil),                 // 24: muster.cluster.v1.Erasure
+	(*UnfinishedErasure)(nil),       // 25: muster.cluster.v1.UnfinishedErasure
+	(*CatalogueStatus)(nil),         // 26: muster.cluster.v1.CatalogueStatus
+	(*DoubtedBlocks)(nil),           // 27: muster.cluster.v1.DoubtedBlocks
+	(*ClaimStatus)(nil),             // 28: muster.cluster.v1.ClaimStatus
+	(*Compaction)(nil),              // 29: muster.cluster.v1.Compaction
+	(*DirectReads)(nil),             // 30: muster.cluster.v1.DirectReads
+	(*BucketSummary)(nil),           // 31: muster.cluster.v1.BucketSummary
+	(*AddedLabels)(nil),             // 32: muster.cluster.v1.AddedLabels
+	(*SomeBlocks)(nil),              // 33: muster.cluster.v1.SomeBlocks
+	(*StoreGateway)(nil),            // 34: muster.cluster.v1.StoreGateway
+	(*TenantLoss)(nil),              // 35: muster.cluster.v1.TenantLoss
+	(*UnpromotedAttributes)(nil),    // 36: muster.cluster.v1.UnpromotedAttributes
+	(*TenantMetric)(nil),            // 37: muster.cluster.v1.TenantMetric
+	(*RefusedTenant)(nil),           // 38: muster.cluster.v1.RefusedTenant
+	(*Repair)(nil),                  // 39: muster.cluster.v1.Repair
+	(*Gap)(nil),                     // 40: muster.cluster.v1.Gap
+	(*Watermark)(nil),               // 41: muster.cluster.v1.Watermark
+	(*MissedStore)(nil),             // 42: muster.cluster.v1.MissedStore
+	(*DamagedBlock)(nil),            // 43: muster.cluster.v1.DamagedBlock
+	(*ClosedTenant)(nil),            // 44: muster.cluster.v1.ClosedTenant
+	(*KnownGeneration)(nil),         // 45: muster.cluster.v1.KnownGeneration
+	(*KeptStore)(nil),               // 46: muster.cluster.v1.KeptStore
+	(*TokenRequest)(nil),            // 47: muster.cluster.v1.TokenRequest
+	(*TokenLease)(nil),              // 48: muster.cluster.v1.TokenLease
+	(*Guards)(nil),                  // 49: muster.cluster.v1.Guards
+	(*TenantSizeRequest)(nil),       // 50: muster.cluster.v1.TenantSizeRequest
+	(*TenantSizeResponse)(nil),      // 51: muster.cluster.v1.TenantSizeResponse
+	(*LogRequest)(nil),              // 52: muster.cluster.v1.LogRequest
+	(*LogResponse)(nil),             // 53: muster.cluster.v1.LogResponse
+	(*HeartbeatRequest)(nil),        // 54: muster.cluster.v1.HeartbeatRequest
+	(*HeartbeatResponse)(nil),       // 55: muster.cluster.v1.HeartbeatResponse
+	(*Health)(nil),                  // 56: muster.cluster.v1.Health
+	(*PingRequest)(nil),             // 57: muster.cluster.v1.PingRequest
+	(*PingResponse)(nil),            // 58: muster.cluster.v1.PingResponse
+	(*HandOverRequest)(nil),         // 59: muster.cluster.v1.HandOverRequest
+	(*HandOverResponse)(nil),        // 60: muster.cluster.v1.HandOverResponse
+	(*HandLeadershipRequest)(nil),   // 61: muster.cluster.v1.HandLeadershipRequest
+	(*HandLeadershipResponse)(nil),  // 62: muster.cluster.v1.HandLeadershipResponse
+	(*RenewRequest)(nil),            // 63: muster.cluster.v1.RenewRequest
+	(*RenewResponse)(nil),           // 64: muster.cluster.v1.RenewResponse
+	(*RenewLateRequest)(nil),        // 65: muster.cluster.v1.RenewLateRequest
+	(*RenewLateResponse)(nil),       // 66: muster.cluster.v1.RenewLateResponse
+	(*JoinRequest)(nil),             // 67: muster.cluster.v1.JoinRequest
+	(*JoinResponse)(nil),            // 68: muster.cluster.v1.JoinResponse
+	(*Announcement)(nil),            // 69: muster.cluster.v1.Announcement
+	(*GreetRequest)(nil),            // 70: muster.cluster.v1.GreetRequest
+	(*GreetResponse)(nil),           // 71: muster.cluster.v1.GreetResponse
+	(*Dismissal)(nil),               // 72: muster.cluster.v1.Dismissal
+	nil,                             // 73: muster.cluster.v1.CatalogueStatus.ImportsEntry
+	nil,                             // 74: muster.cluster.v1.BucketSummary.TenantBytesEntry
+	(*Command)(nil),                 // 75: muster.cluster.v1.Command
+	(*UploadProgress)(nil),          // 76: muster.cluster.v1.UploadProgress
+	(*ShardCount)(nil),              // 77: muster.cluster.v1.ShardCount
+	(*Member)(nil),                  // 78: muster.cluster.v1.Member
 }
 var file_clusterpb_control_proto_depIdxs = []int32{
-	74, // 0: muster.cluster.v1.ProposeRequest.command:type_name -> muster.cluster.v1.Command
+	75, // 0: muster.cluster.v1.ProposeRequest.command:type_name -> muster.cluster.v1.Command
 	5,  // 1: muster.cluster.v1.ProposeResponse.refusal:type_name -> muster.cluster.v1.Refusal
 	0,  // 2: muster.cluster.v1.Refusal.kind:type_name -> muster.cluster.v1.Refusal.Kind
-	48, // 3: muster.cluster.v1.Report.guards:type_name -> muster.cluster.v1.Guards
-	46, // 4: muster.cluster.v1.Report.token_requests:type_name -> muster.cluster.v1.TokenRequest
-	42, // 5: muster.cluster.v1.Report.damaged_blocks:type_name -> muster.cluster.v1.DamagedBlock
-	43, // 6: muster.cluster.v1.Report.closed_tenants:type_name -> muster.cluster.v1.ClosedTenant
-	75, // 7: muster.cluster.v1.Report.uploads:type_name -> muster.cluster.v1.UploadProgress
-	45, // 8: muster.cluster.v1.Report.kept_stores:type_name -> muster.cluster.v1.KeptStore
-	38, // 9: muster.cluster.v1.Report.repair:type_name -> muster.cluster.v1.Repair
-	41, // 10: muster.cluster.v1.Report.missed_stores:type_name -> muster.cluster.v1.MissedStore
-	39, // 11: muster.cluster.v1.Report.gaps:type_name -> muster.cluster.v1.Gap
-	40, // 12: muster.cluster.v1.Report.watermarks:type_name -> muster.cluster.v1.Watermark
-	37, // 13: muster.cluster.v1.Report.refused_tenants:type_name -> muster.cluster.v1.RefusedTenant
-	34, // 14: muster.cluster.v1.Report.tenant_losses:type_name -> muster.cluster.v1.TenantLoss
-	35, // 15: muster.cluster.v1.Report.unpromoted_attributes:type_name -> muster.cluster.v1.UnpromotedAttributes
-	36, // 16: muster.cluster.v1.Report.delta_metrics:type_name -> muster.cluster.v1.TenantMetric
-	36, // 17: muster.cluster.v1.Report.merged_scopes:type_name -> muster.cluster.v1.TenantMetric
-	33, // 18: muster.cluster.v1.Report.store_gateways:type_name -> muster.cluster.v1.StoreGateway
-	76, // 19: muster.cluster.v1.Report.needed_shards:type_name -> muster.cluster.v1.ShardCount
-	25, // 20: muster.cluster.v1.Report.catalogue:type_name -> muster.cluster.v1.CatalogueStatus
-	23, // 21: muster.cluster.v1.Report.erasure:type_name -> muster.cluster.v1.Erasure
-	20, // 22: muster.cluster.v1.Report.throttled_tenants:type_name -> muster.cluster.v1.ThrottledTenant
-	21, // 23: muster.cluster.v1.Report.memory_shortage:type_name -> muster.cluster.v1.MemoryShortage
-	22, // 24: muster.cluster.v1.Report.recent_drops:type_name -> muster.cluster.v1.RecentDrops
-	16, // 25: muster.cluster.v1.Report.ruler:type_name -> muster.cluster.v1.RulerStatus
-	15, // 26: muster.cluster.v1.Report.doubled_metrics:type_name -> muster.cluster.v1.DoubledMetrics
-	14, // 27: muster.cluster.v1.Report.taken_addresses:type_name -> muster.cluster.v1.TakenAddress
-	10, // 28: muster.cluster.v1.Report.self_check:type_name -> muster.cluster.v1.SelfCheck
-	9,  // 29: muster.cluster.v1.Report.served_certificates:type_name -> muster.cluster.v1.ServedCertificate
-	11, // 30: muster.cluster.v1.SelfCheck.faulty_links:type_name -> muster.cluster.v1.Link
-	18, // 31: muster.cluster.v1.RulerStatus.failing:type_name -> muster.cluster.v1.RuleGroupProblem
-	18, // 32: muster.cluster.v1.RulerStatus.late:type_name -> muster.cluster.v1.RuleGroupProblem
-	19, // 33: muster.cluster.v1.RulerStatus.undelivered:type_name -> muster.cluster.v1.UndeliveredAlerts
-	17, // 34: muster.cluster.v1.RulerStatus.unreachable:type_name -> muster.cluster.v1.UnreachableAlertmanager
-	24, // 35: muster.cluster.v1.Erasure.unfinished:type_name -> muster.cluster.v1.UnfinishedErasure
-	72, // 36: muster.cluster.v1.CatalogueStatus.imports:type_name -> muster.cluster.v1.CatalogueStatus.ImportsEntry
-	30, // 37: muster.cluster.v1.CatalogueStatus.summary:type_name -> muster.cluster.v1.BucketSummary
-	29, // 38: muster.cluster.v1.CatalogueStatus.direct_reads:type_name -> muster.cluster.v1.DirectReads
-	28, // 39: muster.cluster.v1.CatalogueStatus.compaction:type_name -> muster.cluster.v1.Compaction
-	27, // 40: muster.cluster.v1.CatalogueStatus.claim:type_name -> muster.cluster.v1.ClaimStatus
-	26, // 41: muster.cluster.v1.CatalogueStatus.doubted:type_name -> muster.cluster.v1.DoubtedBlocks
-	32, // 42: muster.cluster.v1.Compaction.failed:type_name -> muster.cluster.v1.SomeBlocks
-	32, // 43: muster.cluster.v1.Compaction.kept:type_name -> muster.cluster.v1.SomeBlocks
-	32, // 44: muster.cluster.v1.Compaction.unerased:type_name -> muster.cluster.v1.SomeBlocks
-	32, // 45: muster.cluster.v1.DirectReads.unreadable:type_name -> muster.cluster.v1.SomeBlocks
-	73, // 46: muster.cluster.v1.BucketSummary.tenant_bytes:type_name -> muster.cluster.v1.BucketSummary.TenantBytesEntry
-	32, // 47: muster.cluster.v1.BucketSummary.unserved:type_name -> muster.cluster.v1.SomeBlocks
-	32, // 48: muster.cluster.v1.BucketSummary.unloaded:type_name -> muster.cluster.v1.SomeBlocks
-	32, // 49: muster.cluster.v1.BucketSummary.damaged:type_name -> muster.cluster.v1.SomeBlocks
-	32, // 50: muster.cluster.v1.BucketSummary.restoring:type_name -> muster.cluster.v1.SomeBlocks
-	32, // 51: muster.cluster.v1.BucketSummary.lost:type_name -> muster.cluster.v1.SomeBlocks
-	32, // 52: muster.cluster.v1.BucketSummary.marked_by_copy:type_name -> muster.cluster.v1.SomeBlocks
-	32, // 53: muster.cluster.v1.BucketSummary.written_by_copy:type_name -> muster.cluster.v1.SomeBlocks
-	32, // 54: muster.cluster.v1.BucketSummary.orphaned:type_name -> muster.cluster.v1.SomeBlocks
-	32, // 55: muster.cluster.v1.BucketSummary.unreadable:type_name -> muster.cluster.v1.SomeBlocks
-	31, // 56: muster.cluster.v1.BucketSummary.added_labels:type_name -> muster.cluster.v1.AddedLabels
-	1,  // 57: muster.cluster.v1.TenantLoss.kind:type_name -> muster.cluster.v1.TenantLoss.Kind
-	39, // 58: muster.cluster.v1.Watermark.gaps:type_name -> muster.cluster.v1.Gap
-	39, // 59: muster.cluster.v1.KeptStore.gaps:type_name -> muster.cluster.v1.Gap
-	8,  // 60: muster.cluster.v1.HeartbeatRequest.report:type_name -> muster.cluster.v1.Report
-	44, // 61: muster.cluster.v1.HeartbeatRequest.known:type_name -> muster.cluster.v1.KnownGeneration
-	55, // 62: muster.cluster.v1.HeartbeatResponse.members:type_name -> muster.cluster.v1.Health
-	71, // 63: muster.cluster.v1.HeartbeatResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
-	47, // 64: muster.cluster.v1.HeartbeatResponse.token_leases:type_name -> muster.cluster.v1.TokenLease
-	44, // 65: muster.cluster.v1.HeartbeatResponse.known:type_name -> muster.cluster.v1.KnownGeneration
-	8,  // 66: muster.cluster.v1.Health.report:type_name -> muster.cluster.v1.Report
-	12, // 67: muster.cluster.v1.Health.impaired:type_name -> muster.cluster.v1.Impairment
-	13, // 68: muster.cluster.v1.PingRequest.condition:type_name -> muster.cluster.v1.Condition
-	13, // 69: muster.cluster.v1.PingResponse.condition:type_name -> muster.cluster.v1.Condition
-	5,  // 70: muster.cluster.v1.HandLeadershipResponse.refusal:type_name -> muster.cluster.v1.Refusal
-	5,  // 71: muster.cluster.v1.RenewLateResponse.refusal:type_name -> muster.cluster.v1.Refusal
-	77, // 72: muster.cluster.v1.JoinResponse.member:type_name -> muster.cluster.v1.Member
-	77, // 73: muster.cluster.v1.JoinResponse.members:type_name -> muster.cluster.v1.Member
-	5,  // 74: muster.cluster.v1.JoinResponse.refusal:type_name -> muster.cluster.v1.Refusal
-	68, // 75: muster.cluster.v1.GreetRequest.caller:type_name -> muster.cluster.v1.Announcement
-	68, // 76: muster.cluster.v1.GreetRequest.known:type_name -> muster.cluster.v1.Announcement
-	68, // 77: muster.cluster.v1.GreetResponse.me:type_name -> muster.cluster.v1.Announcement
-	68, // 78: muster.cluster.v1.GreetResponse.known:type_name -> muster.cluster.v1.Announcement
-	71, // 79: muster.cluster.v1.GreetResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
-	2,  // 80: muster.cluster.v1.Dismissal.kind:type_name -> muster.cluster.v1.Dismissal.Kind
-	3,  // 81: muster.cluster.v1.Control.Propose:input_type -> muster.cluster.v1.ProposeRequest
-	3,  // 82: muster.cluster.v1.Control.Rehearse:input_type -> muster.cluster.v1.ProposeRequest
-	6,  // 83: muster.cluster.v1.Control.Barrier:input_type -> muster.cluster.v1.BarrierRequest
-	53, // 84: muster.cluster.v1.Control.Heartbeat:input_type -> muster.cluster.v1.HeartbeatRequest
-	56, // 85: muster.cluster.v1.Control.Ping:input_type -> muster.cluster.v1.PingRequest
-	58, // 86: muster.cluster.v1.Control.HandOver:input_type -> muster.cluster.v1.HandOverRequest
-	60, // 87: muster.cluster.v1.Control.HandLeadership:input_type -> muster.cluster.v1.HandLeadershipRequest
-	62, // 88: muster.cluster.v1.Control.Renew:input_type -> muster.cluster.v1.RenewRequest
-	51, // 89: muster.cluster.v1.Control.Log:input_type -> muster.cluster.v1.LogRequest
-	49, // 90: muster.cluster.v1.Control.TenantSize:input_type -> muster.cluster.v1.TenantSizeRequest
-	66, // 91: muster.cluster.v1.Join.Join:input_type -> muster.cluster.v1.JoinRequest
-	69, // 92: muster.cluster.v1.Join.Greet:input_type -> muster.cluster.v1.GreetRequest
-	64, // 93: muster.cluster.v1.Join.RenewLate:input_type -> muster.cluster.v1.RenewLateRequest
-	4,  // 94: muster.cluster.v1.Control.Propose:output_type -> muster.cluster.v1.ProposeResponse
-	4,  // 95: muster.cluster.v1.Control.Rehearse:output_type -> muster.cluster.v1.ProposeResponse
-	7,  // 96: muster.cluster.v1.Control.Barrier:output_type -> muster.cluster.v1.BarrierResponse
-	54, // 97: muster.cluster.v1.Control.Heartbeat:output_type -> muster.cluster.v1.HeartbeatResponse
-	57, // 98: muster.cluster.v1.Control.Ping:output_type -> muster.cluster.v1.PingResponse
-	59, // 99: muster.cluster.v1.Control.HandOver:output_type -> muster.cluster.v1.HandOverResponse
-	61, // 100: muster.cluster.v1.Control.HandLeadership:output_type -> muster.cluster.v1.HandLeadershipResponse
-	63, // 101: muster.cluster.v1.Control.Renew:output_type -> muster.cluster.v1.RenewResponse
-	52, // 102: muster.cluster.v1.Control.Log:output_type -> muster.cluster.v1.LogResponse
-	50, // 103: muster.cluster.v1.Control.TenantSize:output_type -> muster.cluster.v1.TenantSizeResponse
-	67, // 104: muster.cluster.v1.Join.Join:output_type -> muster.cluster.v1.JoinResponse
-	70, // 105: muster.cluster.v1.Join.Greet:output_type -> muster.cluster.v1.GreetResponse
-	65, // 106: muster.cluster.v1.Join.RenewLate:output_type -> muster.cluster.v1.RenewLateResponse
-	94, // [94:107] is the sub-list for method output_type
-	81, // [81:94] is the sub-list for method input_type
-	81, // [81:81] is the sub-list for extension type_name
-	81, // [81:81] is the sub-list for extension extendee
-	0,  // [0:81] is the sub-list for field type_name
+	49, // 3: muster.cluster.v1.Report.guards:type_name -> muster.cluster.v1.Guards
+	47, // 4: muster.cluster.v1.Report.token_requests:type_name -> muster.cluster.v1.TokenRequest
+	43, // 5: muster.cluster.v1.Report.damaged_blocks:type_name -> muster.cluster.v1.DamagedBlock
+	44, // 6: muster.cluster.v1.Report.closed_tenants:type_name -> muster.cluster.v1.ClosedTenant
+	76, // 7: muster.cluster.v1.Report.uploads:type_name -> muster.cluster.v1.UploadProgress
+	46, // 8: muster.cluster.v1.Report.kept_stores:type_name -> muster.cluster.v1.KeptStore
+	39, // 9: muster.cluster.v1.Report.repair:type_name -> muster.cluster.v1.Repair
+	42, // 10: muster.cluster.v1.Report.missed_stores:type_name -> muster.cluster.v1.MissedStore
+	40, // 11: muster.cluster.v1.Report.gaps:type_name -> muster.cluster.v1.Gap
+	41, // 12: muster.cluster.v1.Report.watermarks:type_name -> muster.cluster.v1.Watermark
+	38, // 13: muster.cluster.v1.Report.refused_tenants:type_name -> muster.cluster.v1.RefusedTenant
+	35, // 14: muster.cluster.v1.Report.tenant_losses:type_name -> muster.cluster.v1.TenantLoss
+	36, // 15: muster.cluster.v1.Report.unpromoted_attributes:type_name -> muster.cluster.v1.UnpromotedAttributes
+	37, // 16: muster.cluster.v1.Report.delta_metrics:type_name -> muster.cluster.v1.TenantMetric
+	37, // 17: muster.cluster.v1.Report.merged_scopes:type_name -> muster.cluster.v1.TenantMetric
+	34, // 18: muster.cluster.v1.Report.store_gateways:type_name -> muster.cluster.v1.StoreGateway
+	77, // 19: muster.cluster.v1.Report.needed_shards:type_name -> muster.cluster.v1.ShardCount
+	26, // 20: muster.cluster.v1.Report.catalogue:type_name -> muster.cluster.v1.CatalogueStatus
+	24, // 21: muster.cluster.v1.Report.erasure:type_name -> muster.cluster.v1.Erasure
+	21, // 22: muster.cluster.v1.Report.throttled_tenants:type_name -> muster.cluster.v1.ThrottledTenant
+	22, // 23: muster.cluster.v1.Report.memory_shortage:type_name -> muster.cluster.v1.MemoryShortage
+	23, // 24: muster.cluster.v1.Report.recent_drops:type_name -> muster.cluster.v1.RecentDrops
+	17, // 25: muster.cluster.v1.Report.ruler:type_name -> muster.cluster.v1.RulerStatus
+	16, // 26: muster.cluster.v1.Report.doubled_metrics:type_name -> muster.cluster.v1.DoubledMetrics
+	15, // 27: muster.cluster.v1.Report.taken_addresses:type_name -> muster.cluster.v1.TakenAddress
+	11, // 28: muster.cluster.v1.Report.self_check:type_name -> muster.cluster.v1.SelfCheck
+	10, // 29: muster.cluster.v1.Report.served_certificates:type_name -> muster.cluster.v1.ServedCertificate
+	9,  // 30: muster.cluster.v1.Report.untrusted_clients:type_name -> muster.cluster.v1.UntrustedClient
+	12, // 31: muster.cluster.v1.SelfCheck.faulty_links:type_name -> muster.cluster.v1.Link
+	19, // 32: muster.cluster.v1.RulerStatus.failing:type_name -> muster.cluster.v1.RuleGroupProblem
+	19, // 33: muster.cluster.v1.RulerStatus.late:type_name -> muster.cluster.v1.RuleGroupProblem
+	20, // 34: muster.cluster.v1.RulerStatus.undelivered:type_name -> muster.cluster.v1.UndeliveredAlerts
+	18, // 35: muster.cluster.v1.RulerStatus.unreachable:type_name -> muster.cluster.v1.UnreachableAlertmanager
+	25, // 36: muster.cluster.v1.Erasure.unfinished:type_name -> muster.cluster.v1.UnfinishedErasure
+	73, // 37: muster.cluster.v1.CatalogueStatus.imports:type_name -> muster.cluster.v1.CatalogueStatus.ImportsEntry
+	31, // 38: muster.cluster.v1.CatalogueStatus.summary:type_name -> muster.cluster.v1.BucketSummary
+	30, // 39: muster.cluster.v1.CatalogueStatus.direct_reads:type_name -> muster.cluster.v1.DirectReads
+	29, // 40: muster.cluster.v1.CatalogueStatus.compaction:type_name -> muster.cluster.v1.Compaction
+	28, // 41: muster.cluster.v1.CatalogueStatus.claim:type_name -> muster.cluster.v1.ClaimStatus
+	27, // 42: muster.cluster.v1.CatalogueStatus.doubted:type_name -> muster.cluster.v1.DoubtedBlocks
+	33, // 43: muster.cluster.v1.Compaction.failed:type_name -> muster.cluster.v1.SomeBlocks
+	33, // 44: muster.cluster.v1.Compaction.kept:type_name -> muster.cluster.v1.SomeBlocks
+	33, // 45: muster.cluster.v1.Compaction.unerased:type_name -> muster.cluster.v1.SomeBlocks
+	33, // 46: muster.cluster.v1.DirectReads.unreadable:type_name -> muster.cluster.v1.SomeBlocks
+	74, // 47: muster.cluster.v1.BucketSummary.tenant_bytes:type_name -> muster.cluster.v1.BucketSummary.TenantBytesEntry
+	33, // 48: muster.cluster.v1.BucketSummary.unserved:type_name -> muster.cluster.v1.SomeBlocks
+	33, // 49: muster.cluster.v1.BucketSummary.unloaded:type_name -> muster.cluster.v1.SomeBlocks
+	33, // 50: muster.cluster.v1.BucketSummary.damaged:type_name -> muster.cluster.v1.SomeBlocks
+	33, // 51: muster.cluster.v1.BucketSummary.restoring:type_name -> muster.cluster.v1.SomeBlocks
+	33, // 52: muster.cluster.v1.BucketSummary.lost:type_name -> muster.cluster.v1.SomeBlocks
+	33, // 53: muster.cluster.v1.BucketSummary.marked_by_copy:type_name -> muster.cluster.v1.SomeBlocks
+	33, // 54: muster.cluster.v1.BucketSummary.written_by_copy:type_name -> muster.cluster.v1.SomeBlocks
+	33, // 55: muster.cluster.v1.BucketSummary.orphaned:type_name -> muster.cluster.v1.SomeBlocks
+	33, // 56: muster.cluster.v1.BucketSummary.unreadable:type_name -> muster.cluster.v1.SomeBlocks
+	32, // 57: muster.cluster.v1.BucketSummary.added_labels:type_name -> muster.cluster.v1.AddedLabels
+	1,  // 58: muster.cluster.v1.TenantLoss.kind:type_name -> muster.cluster.v1.TenantLoss.Kind
+	40, // 59: muster.cluster.v1.Watermark.gaps:type_name -> muster.cluster.v1.Gap
+	40, // 60: muster.cluster.v1.KeptStore.gaps:type_name -> muster.cluster.v1.Gap
+	8,  // 61: muster.cluster.v1.HeartbeatRequest.report:type_name -> muster.cluster.v1.Report
+	45, // 62: muster.cluster.v1.HeartbeatRequest.known:type_name -> muster.cluster.v1.KnownGeneration
+	56, // 63: muster.cluster.v1.HeartbeatResponse.members:type_name -> muster.cluster.v1.Health
+	72, // 64: muster.cluster.v1.HeartbeatResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
+	48, // 65: muster.cluster.v1.HeartbeatResponse.token_leases:type_name -> muster.cluster.v1.TokenLease
+	45, // 66: muster.cluster.v1.HeartbeatResponse.known:type_name -> muster.cluster.v1.KnownGeneration
+	8,  // 67: muster.cluster.v1.Health.report:type_name -> muster.cluster.v1.Report
+	13, // 68: muster.cluster.v1.Health.impaired:type_name -> muster.cluster.v1.Impairment
+	14, // 69: muster.cluster.v1.PingRequest.condition:type_name -> muster.cluster.v1.Condition
+	14, // 70: muster.cluster.v1.PingResponse.condition:type_name -> muster.cluster.v1.Condition
+	5,  // 71: muster.cluster.v1.HandLeadershipResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	5,  // 72: muster.cluster.v1.RenewLateResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	78, // 73: muster.cluster.v1.JoinResponse.member:type_name -> muster.cluster.v1.Member
+	78, // 74: muster.cluster.v1.JoinResponse.members:type_name -> muster.cluster.v1.Member
+	5,  // 75: muster.cluster.v1.JoinResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	69, // 76: muster.cluster.v1.GreetRequest.caller:type_name -> muster.cluster.v1.Announcement
+	69, // 77: muster.cluster.v1.GreetRequest.known:type_name -> muster.cluster.v1.Announcement
+	69, // 78: muster.cluster.v1.GreetResponse.me:type_name -> muster.cluster.v1.Announcement
+	69, // 79: muster.cluster.v1.GreetResponse.known:type_name -> muster.cluster.v1.Announcement
+	72, // 80: muster.cluster.v1.GreetResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
+	2,  // 81: muster.cluster.v1.Dismissal.kind:type_name -> muster.cluster.v1.Dismissal.Kind
+	3,  // 82: muster.cluster.v1.Control.Propose:input_type -> muster.cluster.v1.ProposeRequest
+	3,  // 83: muster.cluster.v1.Control.Rehearse:input_type -> muster.cluster.v1.ProposeRequest
+	6,  // 84: muster.cluster.v1.Control.Barrier:input_type -> muster.cluster.v1.BarrierRequest
+	54, // 85: muster.cluster.v1.Control.Heartbeat:input_type -> muster.cluster.v1.HeartbeatRequest
+	57, // 86: muster.cluster.v1.Control.Ping:input_type -> muster.cluster.v1.PingRequest
+	59, // 87: muster.cluster.v1.Control.HandOver:input_type -> muster.cluster.v1.HandOverRequest
+	61, // 88: muster.cluster.v1.Control.HandLeadership:input_type -> muster.cluster.v1.HandLeadershipRequest
+	63, // 89: muster.cluster.v1.Control.Renew:input_type -> muster.cluster.v1.RenewRequest
+	52, // 90: muster.cluster.v1.Control.Log:input_type -> muster.cluster.v1.LogRequest
+	50, // 91: muster.cluster.v1.Control.TenantSize:input_type -> muster.cluster.v1.TenantSizeRequest
+	67, // 92: muster.cluster.v1.Join.Join:input_type -> muster.cluster.v1.JoinRequest
+	70, // 93: muster.cluster.v1.Join.Greet:input_type -> muster.cluster.v1.GreetRequest
+	65, // 94: muster.cluster.v1.Join.RenewLate:input_type -> muster.cluster.v1.RenewLateRequest
+	4,  // 95: muster.cluster.v1.Control.Propose:output_type -> muster.cluster.v1.ProposeResponse
+	4,  // 96: muster.cluster.v1.Control.Rehearse:output_type -> muster.cluster.v1.ProposeResponse
+	7,  // 97: muster.cluster.v1.Control.Barrier:output_type -> muster.cluster.v1.BarrierResponse
+	55, // 98: muster.cluster.v1.Control.Heartbeat:output_type -> muster.cluster.v1.HeartbeatResponse
+	58, // 99: muster.cluster.v1.Control.Ping:output_type -> muster.cluster.v1.PingResponse
+	60, // 100: muster.cluster.v1.Control.HandOver:output_type -> muster.cluster.v1.HandOverResponse
+	62, // 101: muster.cluster.v1.Control.HandLeadership:output_type -> muster.cluster.v1.HandLeadershipResponse
+	64, // 102: muster.cluster.v1.Control.Renew:output_type -> muster.cluster.v1.RenewResponse
+	53, // 103: muster.cluster.v1.Control.Log:output_type -> muster.cluster.v1.LogResponse
+	51, // 104: muster.cluster.v1.Control.TenantSize:output_type -> muster.cluster.v1.TenantSizeResponse
+	68, // 105: muster.cluster.v1.Join.Join:output_type -> muster.cluster.v1.JoinResponse
+	71, // 106: muster.cluster.v1.Join.Greet:output_type -> muster.cluster.v1.GreetResponse
+	66, // 107: muster.cluster.v1.Join.RenewLate:output_type -> muster.cluster.v1.RenewLateResponse
+	95, // [95:108] is the sub-list for method output_type
+	82, // [82:95] is the sub-list for method input_type
+	82, // [82:82] is the sub-list for extension type_name
+	82, // [82:82] is the sub-list for extension extendee
+	0,  // [0:82] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_control_proto_init() }
@@ -6974,14 +7063,14 @@ func file_clusterpb_control_proto_init() {
 	}
 	file_clusterpb_state_proto_init()
 	file_clusterpb_command_proto_init()
-	file_clusterpb_control_proto_msgTypes[37].OneofWrappers = []any{}
+	file_clusterpb_control_proto_msgTypes[38].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_control_proto_rawDesc), len(file_clusterpb_control_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   71,
+			NumMessages:   72,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -4426,8 +4426,11 @@ type Settings struct {
 	QueryCache *bool `protobuf:"varint,55,opt,name=query_cache,json=queryCache,proto3,oneof" json:"query_cache,omitempty"`
 	// Whether series keep the label split_tenant_label. Requires cluster version 9.
 	KeepSplitLabel bool `protobuf:"varint,56,opt,name=keep_split_label,json=keepSplitLabel,proto3" json:"keep_split_label,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The networks whose clients need neither TLS nor a credential, unless another setting requires them. Absent means
+	// loopback, and unchanged in a command. Requires cluster version 11.
+	TrustedNetworks *Networks `protobuf:"bytes,57,opt,name=trusted_networks,json=trustedNetworks,proto3" json:"trusted_networks,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Settings) Reset() {
@@ -4635,6 +4638,58 @@ func (x *Settings) GetKeepSplitLabel() bool {
 	return false
 }
 
+func (x *Settings) GetTrustedNetworks() *Networks {
+	if x != nil {
+		return x.TrustedNetworks
+	}
+	return nil
+}
+
+// Networks is a list of prefixes, such as 10.0.0.0/8, that can be present although it is empty.
+type Networks struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Networks      []string               `protobuf:"bytes,1,rep,name=networks,proto3" json:"networks,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Networks) Reset() {
+	*x = Networks{}
+	mi := &file_clusterpb_state_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Networks) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Networks) ProtoMessage() {}
+
+func (x *Networks) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_state_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Networks.ProtoReflect.Descriptor instead.
+func (*Networks) Descriptor() ([]byte, []int) {
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *Networks) GetNetworks() []string {
+	if x != nil {
+		return x.Networks
+	}
+	return nil
+}
+
 // LabelNames is a list that can be present although it is empty.
 type LabelNames struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4645,7 +4700,7 @@ type LabelNames struct {
 
 func (x *LabelNames) Reset() {
 	*x = LabelNames{}
-	mi := &file_clusterpb_state_proto_msgTypes[42]
+	mi := &file_clusterpb_state_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4657,7 +4712,7 @@ func (x *LabelNames) String() string {
 func (*LabelNames) ProtoMessage() {}
 
 func (x *LabelNames) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[42]
+	mi := &file_clusterpb_state_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4670,7 +4725,7 @@ func (x *LabelNames) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LabelNames.ProtoReflect.Descriptor instead.
 func (*LabelNames) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{42}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *LabelNames) GetNames() []string {
@@ -4705,7 +4760,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_clusterpb_state_proto_msgTypes[43]
+	mi := &file_clusterpb_state_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4717,7 +4772,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[43]
+	mi := &file_clusterpb_state_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4730,7 +4785,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{43}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Token) GetId() string {
@@ -4821,7 +4876,7 @@ type TokenUse struct {
 
 func (x *TokenUse) Reset() {
 	*x = TokenUse{}
-	mi := &file_clusterpb_state_proto_msgTypes[44]
+	mi := &file_clusterpb_state_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4833,7 +4888,7 @@ func (x *TokenUse) String() string {
 func (*TokenUse) ProtoMessage() {}
 
 func (x *TokenUse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[44]
+	mi := &file_clusterpb_state_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4846,7 +4901,7 @@ func (x *TokenUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenUse.ProtoReflect.Descriptor instead.
 func (*TokenUse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{44}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *TokenUse) GetName() string {
@@ -4882,7 +4937,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_clusterpb_state_proto_msgTypes[45]
+	mi := &file_clusterpb_state_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4894,7 +4949,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[45]
+	mi := &file_clusterpb_state_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4907,7 +4962,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{45}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Event) GetRevision() uint64 {
@@ -4978,7 +5033,7 @@ type FieldChange struct {
 
 func (x *FieldChange) Reset() {
 	*x = FieldChange{}
-	mi := &file_clusterpb_state_proto_msgTypes[46]
+	mi := &file_clusterpb_state_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4990,7 +5045,7 @@ func (x *FieldChange) String() string {
 func (*FieldChange) ProtoMessage() {}
 
 func (x *FieldChange) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[46]
+	mi := &file_clusterpb_state_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5003,7 +5058,7 @@ func (x *FieldChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FieldChange.ProtoReflect.Descriptor instead.
 func (*FieldChange) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{46}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *FieldChange) GetField() string {
@@ -5047,7 +5102,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_clusterpb_state_proto_msgTypes[47]
+	mi := &file_clusterpb_state_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5059,7 +5114,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[47]
+	mi := &file_clusterpb_state_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5072,7 +5127,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{47}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Request) GetId() []byte {
@@ -5185,7 +5240,7 @@ type Cluster struct {
 
 func (x *Cluster) Reset() {
 	*x = Cluster{}
-	mi := &file_clusterpb_state_proto_msgTypes[48]
+	mi := &file_clusterpb_state_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5197,7 +5252,7 @@ func (x *Cluster) String() string {
 func (*Cluster) ProtoMessage() {}
 
 func (x *Cluster) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[48]
+	mi := &file_clusterpb_state_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5210,7 +5265,7 @@ func (x *Cluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cluster.ProtoReflect.Descriptor instead.
 func (*Cluster) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{48}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Cluster) GetName() string {
@@ -5379,7 +5434,7 @@ type WithdrawnLoss struct {
 
 func (x *WithdrawnLoss) Reset() {
 	*x = WithdrawnLoss{}
-	mi := &file_clusterpb_state_proto_msgTypes[49]
+	mi := &file_clusterpb_state_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5391,7 +5446,7 @@ func (x *WithdrawnLoss) String() string {
 func (*WithdrawnLoss) ProtoMessage() {}
 
 func (x *WithdrawnLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[49]
+	mi := &file_clusterpb_state_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5404,7 +5459,7 @@ func (x *WithdrawnLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WithdrawnLoss.ProtoReflect.Descriptor instead.
 func (*WithdrawnLoss) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{49}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *WithdrawnLoss) GetBlock() string {
@@ -5447,7 +5502,7 @@ type BucketClaim struct {
 
 func (x *BucketClaim) Reset() {
 	*x = BucketClaim{}
-	mi := &file_clusterpb_state_proto_msgTypes[50]
+	mi := &file_clusterpb_state_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5459,7 +5514,7 @@ func (x *BucketClaim) String() string {
 func (*BucketClaim) ProtoMessage() {}
 
 func (x *BucketClaim) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[50]
+	mi := &file_clusterpb_state_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5472,7 +5527,7 @@ func (x *BucketClaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BucketClaim.ProtoReflect.Descriptor instead.
 func (*BucketClaim) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{50}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *BucketClaim) GetInstance() int64 {
@@ -5552,7 +5607,7 @@ type OtherInstance struct {
 
 func (x *OtherInstance) Reset() {
 	*x = OtherInstance{}
-	mi := &file_clusterpb_state_proto_msgTypes[51]
+	mi := &file_clusterpb_state_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5564,7 +5619,7 @@ func (x *OtherInstance) String() string {
 func (*OtherInstance) ProtoMessage() {}
 
 func (x *OtherInstance) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[51]
+	mi := &file_clusterpb_state_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5577,7 +5632,7 @@ func (x *OtherInstance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OtherInstance.ProtoReflect.Descriptor instead.
 func (*OtherInstance) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{51}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *OtherInstance) GetRenewal() string {
@@ -5613,7 +5668,7 @@ type RetentionRaise struct {
 
 func (x *RetentionRaise) Reset() {
 	*x = RetentionRaise{}
-	mi := &file_clusterpb_state_proto_msgTypes[52]
+	mi := &file_clusterpb_state_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5625,7 +5680,7 @@ func (x *RetentionRaise) String() string {
 func (*RetentionRaise) ProtoMessage() {}
 
 func (x *RetentionRaise) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[52]
+	mi := &file_clusterpb_state_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5638,7 +5693,7 @@ func (x *RetentionRaise) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionRaise.ProtoReflect.Descriptor instead.
 func (*RetentionRaise) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{52}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RetentionRaise) GetRevision() uint64 {
@@ -5677,7 +5732,7 @@ type AcceptedLoss struct {
 
 func (x *AcceptedLoss) Reset() {
 	*x = AcceptedLoss{}
-	mi := &file_clusterpb_state_proto_msgTypes[53]
+	mi := &file_clusterpb_state_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5689,7 +5744,7 @@ func (x *AcceptedLoss) String() string {
 func (*AcceptedLoss) ProtoMessage() {}
 
 func (x *AcceptedLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[53]
+	mi := &file_clusterpb_state_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5702,7 +5757,7 @@ func (x *AcceptedLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptedLoss.ProtoReflect.Descriptor instead.
 func (*AcceptedLoss) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{53}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *AcceptedLoss) GetRing() uint64 {
@@ -5768,7 +5823,7 @@ type LatePeriod struct {
 
 func (x *LatePeriod) Reset() {
 	*x = LatePeriod{}
-	mi := &file_clusterpb_state_proto_msgTypes[54]
+	mi := &file_clusterpb_state_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5780,7 +5835,7 @@ func (x *LatePeriod) String() string {
 func (*LatePeriod) ProtoMessage() {}
 
 func (x *LatePeriod) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[54]
+	mi := &file_clusterpb_state_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5793,7 +5848,7 @@ func (x *LatePeriod) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatePeriod.ProtoReflect.Descriptor instead.
 func (*LatePeriod) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{54}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *LatePeriod) GetBeginMs() int64 {
@@ -5839,7 +5894,7 @@ type LostHistory struct {
 
 func (x *LostHistory) Reset() {
 	*x = LostHistory{}
-	mi := &file_clusterpb_state_proto_msgTypes[55]
+	mi := &file_clusterpb_state_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5851,7 +5906,7 @@ func (x *LostHistory) String() string {
 func (*LostHistory) ProtoMessage() {}
 
 func (x *LostHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[55]
+	mi := &file_clusterpb_state_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5864,7 +5919,7 @@ func (x *LostHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostHistory.ProtoReflect.Descriptor instead.
 func (*LostHistory) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{55}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *LostHistory) GetAfter() uint64 {
@@ -5930,7 +5985,7 @@ type FormerStore struct {
 
 func (x *FormerStore) Reset() {
 	*x = FormerStore{}
-	mi := &file_clusterpb_state_proto_msgTypes[56]
+	mi := &file_clusterpb_state_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5942,7 +5997,7 @@ func (x *FormerStore) String() string {
 func (*FormerStore) ProtoMessage() {}
 
 func (x *FormerStore) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[56]
+	mi := &file_clusterpb_state_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5955,7 +6010,7 @@ func (x *FormerStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormerStore.ProtoReflect.Descriptor instead.
 func (*FormerStore) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{56}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *FormerStore) GetNumber() uint32 {
@@ -5990,7 +6045,7 @@ type LostTenant struct {
 
 func (x *LostTenant) Reset() {
 	*x = LostTenant{}
-	mi := &file_clusterpb_state_proto_msgTypes[57]
+	mi := &file_clusterpb_state_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6002,7 +6057,7 @@ func (x *LostTenant) String() string {
 func (*LostTenant) ProtoMessage() {}
 
 func (x *LostTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[57]
+	mi := &file_clusterpb_state_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6015,7 +6070,7 @@ func (x *LostTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostTenant.ProtoReflect.Descriptor instead.
 func (*LostTenant) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{57}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *LostTenant) GetId() string {
@@ -6046,7 +6101,7 @@ type CARotation struct {
 
 func (x *CARotation) Reset() {
 	*x = CARotation{}
-	mi := &file_clusterpb_state_proto_msgTypes[58]
+	mi := &file_clusterpb_state_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6058,7 +6113,7 @@ func (x *CARotation) String() string {
 func (*CARotation) ProtoMessage() {}
 
 func (x *CARotation) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[58]
+	mi := &file_clusterpb_state_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6071,7 +6126,7 @@ func (x *CARotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CARotation.ProtoReflect.Descriptor instead.
 func (*CARotation) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{58}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *CARotation) GetRevision() uint64 {
@@ -6119,7 +6174,7 @@ type IssuedCertificate struct {
 
 func (x *IssuedCertificate) Reset() {
 	*x = IssuedCertificate{}
-	mi := &file_clusterpb_state_proto_msgTypes[59]
+	mi := &file_clusterpb_state_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6131,7 +6186,7 @@ func (x *IssuedCertificate) String() string {
 func (*IssuedCertificate) ProtoMessage() {}
 
 func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[59]
+	mi := &file_clusterpb_state_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6144,7 +6199,7 @@ func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedCertificate.ProtoReflect.Descriptor instead.
 func (*IssuedCertificate) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{59}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *IssuedCertificate) GetSerial() string {
@@ -6238,7 +6293,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_clusterpb_state_proto_msgTypes[60]
+	mi := &file_clusterpb_state_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6250,7 +6305,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[60]
+	mi := &file_clusterpb_state_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6263,7 +6318,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{60}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Record) GetOf() isRecord_Of {
@@ -6513,7 +6568,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_clusterpb_state_proto_msgTypes[61]
+	mi := &file_clusterpb_state_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6525,7 +6580,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[61]
+	mi := &file_clusterpb_state_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6538,7 +6593,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{61}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -6566,7 +6621,7 @@ type SnapshotFooter struct {
 
 func (x *SnapshotFooter) Reset() {
 	*x = SnapshotFooter{}
-	mi := &file_clusterpb_state_proto_msgTypes[62]
+	mi := &file_clusterpb_state_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6578,7 +6633,7 @@ func (x *SnapshotFooter) String() string {
 func (*SnapshotFooter) ProtoMessage() {}
 
 func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[62]
+	mi := &file_clusterpb_state_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6591,7 +6646,7 @@ func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFooter.ProtoReflect.Descriptor instead.
 func (*SnapshotFooter) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{62}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *SnapshotFooter) GetRecords() uint64 {
@@ -7005,7 +7060,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\aproblem\x18\b \x01(\tR\aproblem\"?\n" +
 	"\vOtherBlocks\x12\x18\n" +
 	"\areplica\x18\x01 \x01(\tR\areplica\x12\x16\n" +
-	"\x06blocks\x18\x02 \x01(\x04R\x06blocks\"\x98\n" +
+	"\x06blocks\x18\x02 \x01(\x04R\x06blocks\"\xe0\n" +
 	"\n" +
 	"\bSettings\x12%\n" +
 	"\x0edefault_tenant\x18\x01 \x01(\tR\rdefaultTenant\x12!\n" +
@@ -7038,12 +7093,15 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x17ignored_external_labels\x186 \x01(\v2\x1d.muster.cluster.v1.LabelNamesR\x15ignoredExternalLabels\x12$\n" +
 	"\vquery_cache\x187 \x01(\bH\x04R\n" +
 	"queryCache\x88\x01\x01\x12(\n" +
-	"\x10keep_split_label\x188 \x01(\bR\x0ekeepSplitLabelB\x14\n" +
+	"\x10keep_split_label\x188 \x01(\bR\x0ekeepSplitLabel\x12F\n" +
+	"\x10trusted_networks\x189 \x01(\v2\x1b.muster.cluster.v1.NetworksR\x0ftrustedNetworksB\x14\n" +
 	"\x12_deletion_delay_msB\x13\n" +
 	"\x11_query_timeout_msB\x10\n" +
 	"\x0e_query_samplesB\x14\n" +
 	"\x12_query_concurrencyB\x0e\n" +
-	"\f_query_cache\"\"\n" +
+	"\f_query_cache\"&\n" +
+	"\bNetworks\x12\x1a\n" +
+	"\bnetworks\x18\x01 \x03(\tR\bnetworks\"\"\n" +
 	"\n" +
 	"LabelNames\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\"\xde\x02\n" +
@@ -7274,7 +7332,7 @@ func file_clusterpb_state_proto_rawDescGZIP() []byte {
 }
 
 var file_clusterpb_state_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 63)
+var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 64)
 var file_clusterpb_state_proto_goTypes = []any{
 	(MemberState)(0),              // 0: muster.cluster.v1.MemberState
 	(MoveCause)(0),                // 1: muster.cluster.v1.MoveCause
@@ -7328,27 +7386,28 @@ var file_clusterpb_state_proto_goTypes = []any{
 	(*Purge)(nil),                 // 49: muster.cluster.v1.Purge
 	(*OtherBlocks)(nil),           // 50: muster.cluster.v1.OtherBlocks
 	(*Settings)(nil),              // 51: muster.cluster.v1.Settings
-	(*LabelNames)(nil),            // 52: muster.cluster.v1.LabelNames
-	(*Token)(nil),                 // 53: muster.cluster.v1.Token
-	(*TokenUse)(nil),              // 54: muster.cluster.v1.TokenUse
-	(*Event)(nil),                 // 55: muster.cluster.v1.Event
-	(*FieldChange)(nil),           // 56: muster.cluster.v1.FieldChange
-	(*Request)(nil),               // 57: muster.cluster.v1.Request
-	(*Cluster)(nil),               // 58: muster.cluster.v1.Cluster
-	(*WithdrawnLoss)(nil),         // 59: muster.cluster.v1.WithdrawnLoss
-	(*BucketClaim)(nil),           // 60: muster.cluster.v1.BucketClaim
-	(*OtherInstance)(nil),         // 61: muster.cluster.v1.OtherInstance
-	(*RetentionRaise)(nil),        // 62: muster.cluster.v1.RetentionRaise
-	(*AcceptedLoss)(nil),          // 63: muster.cluster.v1.AcceptedLoss
-	(*LatePeriod)(nil),            // 64: muster.cluster.v1.LatePeriod
-	(*LostHistory)(nil),           // 65: muster.cluster.v1.LostHistory
-	(*FormerStore)(nil),           // 66: muster.cluster.v1.FormerStore
-	(*LostTenant)(nil),            // 67: muster.cluster.v1.LostTenant
-	(*CARotation)(nil),            // 68: muster.cluster.v1.CARotation
-	(*IssuedCertificate)(nil),     // 69: muster.cluster.v1.IssuedCertificate
-	(*Record)(nil),                // 70: muster.cluster.v1.Record
-	(*SnapshotHeader)(nil),        // 71: muster.cluster.v1.SnapshotHeader
-	(*SnapshotFooter)(nil),        // 72: muster.cluster.v1.SnapshotFooter
+	(*Networks)(nil),              // 52: muster.cluster.v1.Networks
+	(*LabelNames)(nil),            // 53: muster.cluster.v1.LabelNames
+	(*Token)(nil),                 // 54: muster.cluster.v1.Token
+	(*TokenUse)(nil),              // 55: muster.cluster.v1.TokenUse
+	(*Event)(nil),                 // 56: muster.cluster.v1.Event
+	(*FieldChange)(nil),           // 57: muster.cluster.v1.FieldChange
+	(*Request)(nil),               // 58: muster.cluster.v1.Request
+	(*Cluster)(nil),               // 59: muster.cluster.v1.Cluster
+	(*WithdrawnLoss)(nil),         // 60: muster.cluster.v1.WithdrawnLoss
+	(*BucketClaim)(nil),           // 61: muster.cluster.v1.BucketClaim
+	(*OtherInstance)(nil),         // 62: muster.cluster.v1.OtherInstance
+	(*RetentionRaise)(nil),        // 63: muster.cluster.v1.RetentionRaise
+	(*AcceptedLoss)(nil),          // 64: muster.cluster.v1.AcceptedLoss
+	(*LatePeriod)(nil),            // 65: muster.cluster.v1.LatePeriod
+	(*LostHistory)(nil),           // 66: muster.cluster.v1.LostHistory
+	(*FormerStore)(nil),           // 67: muster.cluster.v1.FormerStore
+	(*LostTenant)(nil),            // 68: muster.cluster.v1.LostTenant
+	(*CARotation)(nil),            // 69: muster.cluster.v1.CARotation
+	(*IssuedCertificate)(nil),     // 70: muster.cluster.v1.IssuedCertificate
+	(*Record)(nil),                // 71: muster.cluster.v1.Record
+	(*SnapshotHeader)(nil),        // 72: muster.cluster.v1.SnapshotHeader
+	(*SnapshotFooter)(nil),        // 73: muster.cluster.v1.SnapshotFooter
 }
 var file_clusterpb_state_proto_depIdxs = []int32{
 	0,  // 0: muster.cluster.v1.Member.state:type_name -> muster.cluster.v1.MemberState
@@ -7400,43 +7459,44 @@ var file_clusterpb_state_proto_depIdxs = []int32{
 	33, // 46: muster.cluster.v1.Settings.tenant_defaults:type_name -> muster.cluster.v1.TenantSpec
 	31, // 47: muster.cluster.v1.Settings.former_retention:type_name -> muster.cluster.v1.FormerRetention
 	31, // 48: muster.cluster.v1.Settings.former_bucket_retention:type_name -> muster.cluster.v1.FormerRetention
-	52, // 49: muster.cluster.v1.Settings.ignored_external_labels:type_name -> muster.cluster.v1.LabelNames
-	8,  // 50: muster.cluster.v1.Token.role:type_name -> muster.cluster.v1.TokenRole
-	54, // 51: muster.cluster.v1.Token.used:type_name -> muster.cluster.v1.TokenUse
-	56, // 52: muster.cluster.v1.Event.changes:type_name -> muster.cluster.v1.FieldChange
-	65, // 53: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
-	68, // 54: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
-	69, // 55: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
-	64, // 56: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
-	63, // 57: muster.cluster.v1.Cluster.accepted_losses:type_name -> muster.cluster.v1.AcceptedLoss
-	28, // 58: muster.cluster.v1.Cluster.uploads:type_name -> muster.cluster.v1.UploadProgress
-	62, // 59: muster.cluster.v1.Cluster.default_raise:type_name -> muster.cluster.v1.RetentionRaise
-	29, // 60: muster.cluster.v1.Cluster.windows:type_name -> muster.cluster.v1.WindowPeriod
-	60, // 61: muster.cluster.v1.Cluster.bucket_claim:type_name -> muster.cluster.v1.BucketClaim
-	59, // 62: muster.cluster.v1.Cluster.withdrawn_losses:type_name -> muster.cluster.v1.WithdrawnLoss
-	61, // 63: muster.cluster.v1.BucketClaim.other:type_name -> muster.cluster.v1.OtherInstance
-	66, // 64: muster.cluster.v1.LostHistory.stores:type_name -> muster.cluster.v1.FormerStore
-	67, // 65: muster.cluster.v1.LostHistory.tenants:type_name -> muster.cluster.v1.LostTenant
-	71, // 66: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
-	58, // 67: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
-	51, // 68: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
-	10, // 69: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
-	12, // 70: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
-	13, // 71: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
-	14, // 72: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
-	19, // 73: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
-	48, // 74: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
-	53, // 75: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
-	55, // 76: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
-	57, // 77: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
-	72, // 78: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
-	49, // 79: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
-	37, // 80: muster.cluster.v1.Record.rule_file:type_name -> muster.cluster.v1.RuleFile
-	81, // [81:81] is the sub-list for method output_type
-	81, // [81:81] is the sub-list for method input_type
-	81, // [81:81] is the sub-list for extension type_name
-	81, // [81:81] is the sub-list for extension extendee
-	0,  // [0:81] is the sub-list for field type_name
+	53, // 49: muster.cluster.v1.Settings.ignored_external_labels:type_name -> muster.cluster.v1.LabelNames
+	52, // 50: muster.cluster.v1.Settings.trusted_networks:type_name -> muster.cluster.v1.Networks
+	8,  // 51: muster.cluster.v1.Token.role:type_name -> muster.cluster.v1.TokenRole
+	55, // 52: muster.cluster.v1.Token.used:type_name -> muster.cluster.v1.TokenUse
+	57, // 53: muster.cluster.v1.Event.changes:type_name -> muster.cluster.v1.FieldChange
+	66, // 54: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
+	69, // 55: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
+	70, // 56: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
+	65, // 57: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
+	64, // 58: muster.cluster.v1.Cluster.accepted_losses:type_name -> muster.cluster.v1.AcceptedLoss
+	28, // 59: muster.cluster.v1.Cluster.uploads:type_name -> muster.cluster.v1.UploadProgress
+	63, // 60: muster.cluster.v1.Cluster.default_raise:type_name -> muster.cluster.v1.RetentionRaise
+	29, // 61: muster.cluster.v1.Cluster.windows:type_name -> muster.cluster.v1.WindowPeriod
+	61, // 62: muster.cluster.v1.Cluster.bucket_claim:type_name -> muster.cluster.v1.BucketClaim
+	60, // 63: muster.cluster.v1.Cluster.withdrawn_losses:type_name -> muster.cluster.v1.WithdrawnLoss
+	62, // 64: muster.cluster.v1.BucketClaim.other:type_name -> muster.cluster.v1.OtherInstance
+	67, // 65: muster.cluster.v1.LostHistory.stores:type_name -> muster.cluster.v1.FormerStore
+	68, // 66: muster.cluster.v1.LostHistory.tenants:type_name -> muster.cluster.v1.LostTenant
+	72, // 67: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
+	59, // 68: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
+	51, // 69: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
+	10, // 70: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
+	12, // 71: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
+	13, // 72: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
+	14, // 73: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
+	19, // 74: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
+	48, // 75: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
+	54, // 76: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
+	56, // 77: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
+	58, // 78: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
+	73, // 79: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
+	49, // 80: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
+	37, // 81: muster.cluster.v1.Record.rule_file:type_name -> muster.cluster.v1.RuleFile
+	82, // [82:82] is the sub-list for method output_type
+	82, // [82:82] is the sub-list for method input_type
+	82, // [82:82] is the sub-list for extension type_name
+	82, // [82:82] is the sub-list for extension extendee
+	0,  // [0:82] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_state_proto_init() }
@@ -7452,7 +7512,7 @@ func file_clusterpb_state_proto_init() {
 	file_clusterpb_state_proto_msgTypes[33].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[34].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[41].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[60].OneofWrappers = []any{
+	file_clusterpb_state_proto_msgTypes[61].OneofWrappers = []any{
 		(*Record_Header)(nil),
 		(*Record_Cluster)(nil),
 		(*Record_Settings)(nil),
@@ -7475,7 +7535,7 @@ func file_clusterpb_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_state_proto_rawDesc), len(file_clusterpb_state_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   63,
+			NumMessages:   64,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

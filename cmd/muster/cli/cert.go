@@ -22,6 +22,16 @@ func certCommand(std stdio) *cli.Command {
 					return sendAndPrint(c, std, getRequest(certificatesPath), std.certificates)
 				},
 			},
+			{
+				Name: "ca", Usage: "print the cluster's CA certificates, with which clients verify the nodes",
+				Action: func(c *cli.Context) error {
+					return sendAndPrint(c, std, getRequest(certificatesPath), func(a admin.Certificates) {
+						for _, ca := range a.CAs {
+							std.printf("%s", ca.PEM)
+						}
+					})
+				},
+			},
 			certIssue(std),
 			{
 				Name: "revoke", Usage: "revoke a reader or writer certificate", ArgsUsage: "SERIAL", Flags: []cli.Flag{dryRunFlag()},
@@ -89,7 +99,10 @@ func rotationText(a admin.Certificates) string {
 	}
 }
 
-const oldCertificatesWork = "Existing tokens and reader certificates work until `muster cert rotate-ca --finish`."
+const oldCertificatesWork = "Existing tokens, reader certificates and CA files work until `muster cert rotate-ca --finish`."
+
+// newCAWarning accompanies a recovery that replaces the CA.
+const newCAWarning = "senders, Grafana and load balancers that have the old CA file cannot connect until it is replaced with the output of `muster cert ca`"
 
 func certRenew(std stdio) *cli.Command {
 	return &cli.Command{

@@ -32,6 +32,13 @@ func certRotateCA(std stdio) *cli.Command {
 			if err != nil && (finish || c.Bool("dry-run") || !isRotating(ctx, cl, err)) {
 				return err
 			}
+			if err == nil {
+				var answer admin.Rotated
+				if err := decode(raw, &answer); err != nil {
+					return err
+				}
+				warn(c, answer.Warnings...)
+			}
 			if c.Bool("dry-run") {
 				return printResponse(c, std, raw, func(a admin.Outcome) {
 					if finish {

@@ -24,6 +24,10 @@ func clusterInit(std stdio) *cli.Command {
 			&cli.IntFlag{Name: "replication-factor", Value: 3, Usage: "replicas of each sample"},
 			&cli.IntFlag{Name: "slots", Value: 4096, Usage: "slots in the default ring, a power of two; cannot be changed later"},
 			&cli.StringFlag{Name: "tenant-auth", Value: "token", Usage: "how tenants authenticate: token, header or certificate"},
+			&cli.StringSliceFlag{
+				Name: "trusted-networks", EnvVars: []string{"MUSTER_TRUSTED_NETWORKS"}, DefaultText: "the node's flag, or the private ranges with --tenant-auth header",
+				Usage: "addresses and networks that may use plain HTTP, in addition to loopback or to the snapshot's",
+			},
 			&cli.StringFlag{Name: "tenant-label", Value: "tenant_id", Usage: "label that identifies the tenant in blocks and StoreAPI responses; cannot be changed later"},
 			&cli.StringFlag{Name: "replica-label", Value: "receive_replica", Usage: "label for the cluster's ID in blocks, and for the node in responses to Thanos; cannot be changed later"},
 			&cli.IntFlag{Name: "join-tokens", Usage: "number of join tokens to print", DefaultText: "replication factor minus one, at least 2"},
@@ -35,11 +39,15 @@ func clusterInit(std stdio) *cli.Command {
 			if file := c.String("from-snapshot"); file != "" {
 				return keepCluster(c, std, initFromSnapshot(c, std, file))
 			}
-			r := request{method: http.MethodPost, path: initPath, dryRun: c.Bool("dry-run"), body: map[string]any{
+			body := map[string]any{
 				"name": c.String("name"), "replication_factor": c.Int("replication-factor"), "slots": c.Int("slots"),
 				"tenant_auth": c.String("tenant-auth"), "tenant_label": c.String("tenant-label"),
 				"replica_label": c.String("replica-label"), "join_tokens": c.Int("join-tokens"),
-			}}
+			}
+			if networks := listOf(c, "trusted-networks"); len(networks) > 0 {
+				body["trusted_networks"] = networks
+			}
+			r := request{method: http.MethodPost, path: initPath, dryRun: c.Bool("dry-run"), body: body}
 			return keepCluster(c, std, sendAndPrint(c, std, r, func(a admin.CreatedCluster) { std.createdCluster(c, a) }))
 		},
 	}
@@ -87,10 +95,12 @@ func initFromSnapshot(c *cli.Context, std stdio, file string) error {
 	}
 	defer f.Close()
 	r := request{method: http.MethodPost, path: initPath, query: queryOf(c, "join-tokens"), stream: f}
+	r.query["trusted_networks"] = listOf(c, "trusted-networks")
 	return sendAndPrint(c, std, r, func(made admin.CreatedCluster) {
 		std.printf("Cluster %s (%s) recreated on %s, incarnation %d, from the snapshot of %s, revision %d.\n", made.Cluster, made.ID, made.Node,
 			a.Header.Incarnation+1, a.Header.Time.Format(time.RFC3339), a.Header.Revision)
 		std.printf("It has a new CA: earlier certificates and join tokens are invalid.\n")
+		warn(c, newCAWarning)
 		std.printf("\nOn each additional node, %s and run one of these commands. If a node still has its data directory,\nadd --reset-control-state there; it keeps its samples.\n\n", startAdvice(c))
 		std.joinLines(c, made)
 	})

@@ -90,6 +90,7 @@ func (s stdio) recoveryPlan(p *entry.RecoveryPlan) {
 	}
 	if p.NewCA {
 		s.printf("%s does not have the CA key, which only voters hold, so the cluster gets a new CA. Recreate operator tokens and reader certificates afterwards.\n", p.Node)
+		s.notef("warning: %s\n", newCAWarning)
 	}
 	s.printf("next: muster cluster recover --as-sole-voter --confirm %s\n", p.Cluster)
 }

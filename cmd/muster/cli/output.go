@@ -82,37 +82,6 @@ func onSameNode(c *cli.Context, command string) string {
 	return command
 }
 
-// senderHint prints how to configure Prometheus to send samples as a newly created tenant.
-func (s stdio) senderHint(c *cli.Context, tenant string) {
-	if settings, _ := fetch[map[string]any](c, settingsPath); settings["tenant_auth"] == "header" {
-		s.notef("Next, configure Prometheus:\n")
-		s.notef("  remote_write:\n    - %s      headers: {THANOS-TENANT: %q}\n", writeTarget(c), tenant)
-		return
-	}
-	file := shell.Word(tenant + ".token")
-	s.notef("Next, create a token and configure Prometheus:\n")
-	s.notef("  %s > %s\n", onSameNode(c, "muster tenant token create "+tenant), file)
-	s.notef("  remote_write:\n    - %s      authorization: {credentials_file: %s}\n", writeTarget(c), file)
-}
-
-// writeTarget returns the lines of a remote_write entry that connect to an active member, or to a placeholder if
-// none can be fetched.
-func writeTarget(c *cli.Context) string {
-	a, _ := fetch[struct{ Members []admin.Member }](c, membersPath)
-	var reported, address string // older releases report no URL
-	for _, m := range a.Members {
-		if m.State == "active" {
-			reported = cmp.Or(reported, m.RemoteWriteURL)
-			address = cmp.Or(address, m.WriteAddress)
-		}
-	}
-	lines := "url: " + cmp.Or(reported, "http://"+cmp.Or(address, "HOST:19291")+"/api/v1/receive") + "\n"
-	if strings.HasPrefix(reported, "https:") {
-		lines += "      # with a private CA: tls_config: {ca_file: ca.crt}\n"
-	}
-	return lines
-}
-
 // tenantHint suggests the command that creates the first tenant, unless a tenant already exists.
 func (s stdio) tenantHint(c *cli.Context) {
 	a, err := fetch[struct{ Tenants []admin.Tenant }](c, tenantsPath+"?limit=1")

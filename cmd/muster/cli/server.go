@@ -23,6 +23,7 @@ import (
 	"github.com/muster-metrics/muster/api/tlsconfig"
 	"github.com/muster-metrics/muster/api/usertext"
 	"github.com/muster-metrics/muster/cluster/bootstrap"
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/cmd/muster/server/datadir"
 	"github.com/muster-metrics/muster/cmd/muster/server/memlimit"
@@ -62,18 +63,19 @@ func serverFlags() []cli.Flag {
 		&cli.StringFlag{Name: "max-request-bytes", Value: "32MiB", Usage: "maximum compressed request size"},
 		&cli.StringFlag{Name: "max-decoded-bytes", Value: "128MiB", Usage: "maximum decompressed request size"},
 		&cli.StringFlag{Name: "memory-budget", Usage: "memory target, such as 8GiB or 50%; the node refuses writes before it reaches it, but can exceed it briefly", DefaultText: "80% of container or machine memory"},
-		&cli.StringFlag{Name: "grpc.tls", Value: "on", Usage: "TLS on --grpc.address: on requires client certificates from the cluster; off is for trusted networks"},
+		&cli.StringFlag{Name: "grpc.tls", Value: "on", Usage: "TLS on --grpc.address: on requires client certificates from the cluster; off serves only trusted_networks"},
 		&cli.StringFlag{Name: "grpc.tls-cert", Usage: "certificate file for --grpc.address, instead of the node's own certificate"},
 		&cli.StringFlag{Name: "grpc.tls-key", Usage: "key file for --grpc.tls-cert"},
 		&cli.StringFlag{Name: "grpc.tls-client-ca", Usage: "CA file to verify client certificates, for --grpc.tls-cert"},
-		&cli.StringFlag{Name: "web.config.file", Usage: "TLS configuration for --remote-write.address, --http.address and --otlp.grpc-address, in Prometheus' exporter toolkit format"},
+		&cli.StringFlag{Name: "web.config.file", Usage: "TLS configuration for --remote-write.address, --http.address and --otlp.grpc-address, in Prometheus' exporter toolkit format; tenants must then use TLS", DefaultText: "the node's certificate"},
+		&cli.StringSliceFlag{Name: "trusted-networks", Usage: "comma-separated addresses and networks that a new or upgraded cluster adds to its setting trusted_networks", DefaultText: "only loopback, or after an upgrade the private ranges"},
 		&cli.StringFlag{Name: "web.cors.origin", Usage: "regular expression for the whole origin of web pages that may query --remote-write.address; .* allows all", DefaultText: "none"},
 		&cli.StringFlag{Name: "tracing.config", Usage: "configuration for tracing writes, in Thanos' YAML format with type OTLP", DefaultText: "no traces"},
 		&cli.StringFlag{Name: "tracing.config-file", Usage: "file containing --tracing.config"},
 		&cli.StringFlag{Name: "log.level", Value: "info", Usage: "debug, info, warn or error"},
 		&cli.StringFlag{Name: "log.format", Value: "logfmt", Usage: "logfmt or json"},
 		&cli.BoolFlag{Name: "init", Usage: "create a cluster on first start, unless a --join node belongs to one or is creating one; ignored if this node is already a member"},
-		&cli.BoolFlag{Name: "init-single", Usage: "like --init, but the new cluster accepts writes at once: it has replication factor 1, and tenant_auth=header, which needs no tokens"},
+		&cli.BoolFlag{Name: "init-single", Usage: "like --init, but the new cluster accepts writes at once: it has replication factor 1, and tenant_auth=header, with which this machine needs no tokens"},
 		&cli.StringSliceFlag{Name: "join", Usage: "comma-separated nodes (HOST or HOST:PORT) to join on first start; later used to find the cluster if all addresses have changed"},
 		&cli.StringFlag{Name: "join-token-file", Usage: "file with the join token for --join; the node waits for it to appear"},
 		&cli.StringFlag{Name: "cluster-secret-file", Usage: "file with the shared secret that lets the --join nodes form a cluster or admit this node; see muster secret new"},
@@ -141,6 +143,9 @@ func ServerConfig(c *cli.Context, log *slog.Logger) (server.Config, error) {
 	if cfg.CORSOrigins, err = tenancy.ParseOrigins(c.String("web.cors.origin")); err != nil {
 		return cfg, fmt.Errorf("--web.cors.origin: %w", err)
 	}
+	if cfg.TrustedNetworks, err = trustedNetworks(c); err != nil {
+		return cfg, err
+	}
 	if err = splitAdvertised(&cfg); err != nil {
 		return cfg, fmt.Errorf("--advertise-address: %w", err)
 	}
@@ -194,6 +199,19 @@ func ServerConfig(c *cli.Context, log *slog.Logger) (server.Config, error) {
 	}
 	alertmanagersErr := configureAlertmanagers(c, &cfg)
 	return cfg, errors.Join(checkEntry(&cfg), cfg.StoreTLS.Validate(), alertmanagersErr)
+}
+
+// trustedNetworks parses --trusted-networks. It returns nil if the flag has no value.
+func trustedNetworks(c *cli.Context) ([]string, error) {
+	texts := listOf(c, "trusted-networks")
+	if len(texts) == 0 {
+		return nil, nil
+	}
+	networks, err := state.ParseNetworks(texts)
+	if err != nil {
+		return nil, fmt.Errorf("--trusted-networks: %w", err)
+	}
+	return networks, nil
 }
 
 // storeGatewayConfig parses the --store-gateway flags.

@@ -23,9 +23,10 @@ func settingsCommand(std stdio) *cli.Command {
 			},
 			{
 				Name: "set", Usage: "change settings, such as max_tenants=500 or tenant_defaults.retention=30d", ArgsUsage: "FIELD=VALUE ...",
-				Description: "The value default resets a setting, unless the setting holds a name, as default_tenant does. The value null resets any setting.",
-				Flags:       changeFlags(retentionNowFlag()),
-				Action:      func(c *cli.Context) error { return setSettings(c, std) },
+				Description: "The value default resets a setting, unless the setting holds a name, as default_tenant does. The value null resets any setting.\n" +
+					"trusted_networks+=NETWORK adds to that list, and trusted_networks-=NETWORK removes from it.",
+				Flags:  changeFlags(retentionNowFlag()),
+				Action: func(c *cli.Context) error { return setSettings(c, std) },
 			},
 		},
 	}

@@ -163,12 +163,12 @@ func (s stdio) snapshot(in snapshotContent) {
 func snapshotRestore(std stdio) *cli.Command {
 	return &cli.Command{
 		Name:      "restore",
-		Usage:     "atomically restore tenants, rules, rings, settings and tokens; members and slots are unchanged",
+		Usage:     "atomically restore tenants, rules, rings and settings; members and slots are unchanged",
 		ArgsUsage: "FILE",
 		Flags: []cli.Flag{
 			dryRunFlag(), // this command has no --if-version flag, because each restored object has its own version
 			&cli.BoolFlag{Name: "prune", Usage: "delete tenants, with their samples, and tenant tokens, rule namespaces and rings that are not in the snapshot"},
-			&cli.BoolFlag{Name: "keep-tokens", Usage: "leave the tokens of operators and of existing tenants as they are; otherwise revoked tokens become valid again"},
+			&cli.BoolFlag{Name: "keep-tokens", DefaultText: "true for this cluster's snapshots", Usage: "leave the access settings and the tokens of operators and existing tenants as they are; with =false, revoked tokens become valid again"},
 			&cli.StringFlag{Name: "confirm", Usage: "this cluster's name, to confirm restoring another cluster's snapshot"},
 		},
 		Action: func(c *cli.Context) error {

@@ -80,6 +80,9 @@ func createTenantToken(c *cli.Context, std stdio) error {
 	if err := sendAndPrint(c, std, tokenRequest(c, tenantTokensPath(c), body), std.createdToken); err != nil {
 		return err
 	}
+	if (!restricted || access == "write") && !c.Bool("dry-run") && !wantsJSON(c) {
+		std.tokenHint(c, c.Args().First())
+	}
 	if restricted {
 		warnOfHeaderAuth(c, std)
 	}

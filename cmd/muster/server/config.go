@@ -56,8 +56,9 @@ type Config struct {
 	MaxDecodedBytes  int64
 	MemoryBudget     int64 // the node's memory budget in bytes; 0 means unlimited
 	TenantHeader     string
-	WebConfig        string          // path of the web configuration; "" means plain HTTP on the write port
+	WebConfig        string          // path of the web configuration; "" selects the node's certificate
 	CORSOrigins      tenancy.Origins // web pages that may query the write port
+	TrustedNetworks  []string        // for a new or upgraded cluster; nil selects the default
 	StoreTLS         StoreTLS
 	StoreGateway     StoreGatewayConfig // no gateway is used if it has no addresses
 	Tracing          *tracing.Config    // nil disables tracing

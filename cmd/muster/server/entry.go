@@ -130,7 +130,7 @@ func (e *autoEntry) initCluster(ctx context.Context) error {
 		return fmt.Errorf("%s: %w", req.Source, err)
 	}
 	if e.cfg.InitSingle {
-		e.log.Warn("created a single-node cluster whose tenants write and query without tokens", "address", e.cfg.Write, "to_require_tokens", "muster settings set tenant_auth=token")
+		e.log.Info("created a single-node cluster whose tenants need no token", "trusted_networks", state.TrustedNetworksOf(e.member.State().Settings()))
 		return nil
 	}
 	e.log.Info("created a new cluster with this node as its first member", "next", "muster token create --role node, then muster cluster join on the other nodes")

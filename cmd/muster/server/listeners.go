@@ -1,6 +1,7 @@
 package server
 
 import (
+	"os"
 	"time"
 
 	"google.golang.org/grpc"
@@ -11,6 +12,7 @@ import (
 	"github.com/muster-metrics/muster/api/ports"
 	"github.com/muster-metrics/muster/api/reports"
 	"github.com/muster-metrics/muster/api/store"
+	"github.com/muster-metrics/muster/api/trust"
 	"github.com/muster-metrics/muster/cluster/repair"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/ingest"
@@ -49,6 +51,18 @@ func (n *Node) newPorts() *ports.Ports {
 	}, n.Door)
 }
 
+// newTrust builds the check of clients' addresses.
+func (n *Node) newTrust() {
+	machine, _ := os.Hostname() // without it, the node's other names still work
+	n.trust = trust.New(trust.Config{
+		State:   func() *state.State { return n.Cluster.State() },
+		Names:   []string{n.cfg.Name, n.cfg.Advertise, machine},
+		Initial: n.cfg.TrustedNetworks,
+		File:    n.DataDir.Join("plain-tokens.json"),
+		Log:     n.component("trust"),
+	})
+}
+
 // attachServices connects the components to the ports.
 func (n *Node) attachServices() {
 	senders := reports.NewSenders(n.members, n.Cluster.State, writeStats{n.ingest.Account})
@@ -82,6 +96,9 @@ func (n *Node) newMemberServer() *grpc.Server {
 // port.
 func (n *Node) newStoreServer(opts []grpc.ServerOption) *grpc.Server {
 	limits := admit.Config{MaxDecodedBytes: n.cfg.MaxDecodedBytes, MemoryBudget: n.cfg.MemoryBudget}.WithDefaults()
+	if n.cfg.StoreTLS.Mode == "off" {
+		opts = append(opts, n.trust.PlainServerOptions()...)
+	}
 	opts = append(opts,
 		// Close the connections of clients that never complete the handshake or have disappeared.
 		grpc.ConnectionTimeout(listener.FirstByteTimeout), grpc.KeepaliveParams(keepalive.ServerParameters{Time: time.Minute, Timeout: listener.FirstByteTimeout}),

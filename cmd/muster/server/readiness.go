@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/cluster"
 	"github.com/muster-metrics/muster/cluster/roster"
@@ -164,13 +165,22 @@ func (r *readiness) serveTenants(w http.ResponseWriter, req *http.Request) {
 	operator := statusRecorder{header: http.Header{}, status: http.StatusOK}
 	r.ServeHTTP(&operator, req)
 	if operator.status != http.StatusOK {
-		http.Error(w, "not ready: /-/ready on the operator port lists the reasons", operator.status)
+		http.Error(w, "not ready: /-/ready on the operator port lists the reasons, for a trusted address or with a token", operator.status)
 		return
 	}
 	fmt.Fprintln(w, "ready")
 }
 
-// ServeHTTP handles /-/ready on the operator port.
+// serveOperators handles /-/ready on the operator port. Strangers get only the status.
+func (r *readiness) serveOperators(w http.ResponseWriter, req *http.Request) {
+	if admin.MayMonitor(req) {
+		r.ServeHTTP(w, req)
+	} else {
+		r.serveTenants(w, req)
+	}
+}
+
+// ServeHTTP responds with the readiness and its reasons.
 func (r *readiness) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	lines := r.Failed()
 	trouble, all := r.storageRefusal()

@@ -9,6 +9,7 @@ import (
 	"github.com/muster-metrics/muster/api/metricuse"
 	"github.com/muster-metrics/muster/api/ports"
 	"github.com/muster-metrics/muster/api/reports"
+	"github.com/muster-metrics/muster/api/trust"
 	"github.com/muster-metrics/muster/cluster/decommission"
 	"github.com/muster-metrics/muster/cluster/repair"
 	"github.com/muster-metrics/muster/cluster/ruler/doubled"
@@ -36,6 +37,7 @@ type localReport struct {
 	state       func() *state.State
 	ready       *readiness
 	ports       *ports.Ports
+	trust       *trust.Guard
 	ingest      *ingest.Ingester
 	tokens      *rate.Pool
 	bucketReads *history.Client // may be nil
@@ -71,6 +73,7 @@ func (n *Node) connectReport() {
 		state:       n.Cluster.State,
 		ready:       n.Ready,
 		ports:       n.ports,
+		trust:       n.trust,
 		ingest:      n.ingest,
 		tokens:      &rate.Pool{},
 		bucketReads: n.bucketReads,
@@ -152,6 +155,7 @@ func (r *localReport) Report(out *clusterpb.Report) {
 	}
 	out.Ruler = r.ruler()
 	out.ServedCertificates = r.ports.Certificates()
+	r.trust.FillReport(out)
 	out.DoubledMetrics = r.recorded.Report()
 	out.RecentDrops = r.dropper.Recent(maxReportedTenants)
 }

@@ -39,7 +39,7 @@ func (n *Node) writeRoutes(senders *reports.Senders) http.Handler {
 	for _, path := range []string{"/api/v1/otlp/v1/metrics", "/api/v1/otlp"} {
 		mux.Handle("POST "+path, export)
 	}
-	ask := n.tenancy.CORS(n.cfg.CORSOrigins, n.Ready.closeIfReadsRefused(compressed(n.tenancy.Query(n.prom.ServeTenant))))
+	ask := n.tenancy.CORS(n.cfg.CORSOrigins, n.Ready.closeIfReadsRefused(compressed(n.tenancy.ReadOnly(n.prom.ServeTenant))))
 	for _, path := range prom.Paths() {
 		mux.Handle(path, ask)
 	}
@@ -132,8 +132,9 @@ func (n *Node) operatorRoutes(senders *reports.Senders) http.Handler {
 	mux := &n.operatorRouter
 	mux.Handle("GET /metrics", promhttp.HandlerFor(n.Reg, promhttp.HandlerOpts{Registry: n.Reg, EnableOpenMetrics: true}))
 	mux.HandleFunc("/-/healthy", serveHealthy)
-	mux.Handle("/-/ready", n.Ready)
+	mux.HandleFunc("/-/ready", n.Ready.serveOperators)
 	t := n.cfg.Timing.WithDefaults()
+	writers := reports.NewWriters(n.members, &n.tenancy.Writers, n.prom.RecentLabelValues)
 	mux.Handle("/api/v1/", compressed(admin.New(n.Cluster, admin.Config{
 		Name:             n.cfg.Name,
 		Version:          n.cfg.Version,
@@ -149,7 +150,8 @@ func (n *Node) operatorRoutes(senders *reports.Senders) http.Handler {
 		RuleGroups:       n.prom.Rules.Summaries,
 		DoubledMetrics:   n.report.recorded.InFiles,
 		GuessesNames:     n.guessesNames,
-		SenderWarnings:   reports.NewWriters(n.members, &n.tenancy.Writers, n.prom.RecentLabelValues).Warnings,
+		SenderWarnings:   writers.Warnings,
+		CAWarnings:       writers.CAWarnings,
 		TokenUses:        n.tokenUses,
 		StoppedTenants:   n.arrivals.Stopped,
 		MaxRequestBytes:  n.cfg.MaxRequestBytes,
@@ -171,7 +173,7 @@ func (n *Node) operatorRoutes(senders *reports.Senders) http.Handler {
 	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
 	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
 	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
-	return admin.Authorize(n.Cluster, n.now, n.ports.Advertised("write"), admin.RejectUncleanPaths(mux))
+	return admin.Authorize(n.Cluster, n.trust, n.now, n.ports.Advertised("write"), admin.RejectUncleanPaths(mux))
 }
 
 // newReports builds the admin API handlers that return runtime data, keyed by route.

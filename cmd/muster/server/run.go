@@ -53,7 +53,6 @@ func (n *Node) Open(ctx context.Context) error {
 	}
 	n.log.Info("node opened", "node", n.cfg.Name, "version", n.cfg.Version, "data", n.DataDir.Path(),
 		"write", bound.Write, "http", bound.HTTP, "grpc", bound.GRPC, "peer", bound.Peer, "advertised", n.cfg.Advertise)
-	n.ports.WarnUnencrypted(n.Cluster.State().Settings().GetTenantAuth())
 	if n.Cluster.State().Cluster() == nil && !n.cfg.Init && len(n.cfg.Join) == 0 && n.entry.bootstrap == nil {
 		n.log.Info("node belongs to no cluster yet, writes get 503", "next", "muster cluster init, or muster cluster join --token T HOST:PORT")
 	}
@@ -125,6 +124,7 @@ func (n *Node) runComponents(ctx context.Context, g *errgroup.Group) {
 		n.report.eraser.Run,
 		n.arrivals.Run,
 		n.tokenUses.Run,
+		n.trust.Run,
 		n.metricUses.Run,
 		n.Ruler.Run,
 		n.notifier.Run,

@@ -10,16 +10,26 @@ import (
 
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/usertext"
+	"github.com/muster-metrics/muster/cluster/state"
 )
 
 // Assign applies FIELD=VALUE arguments to the settings, in order. A list of names collects its
-// repetitions. Assign returns a warning for each argument that is not used.
+// repetitions, and trusted_networks also accepts += and -=. Assign returns a warning for each argument that is not used.
 func Assign(settings map[string]any, args []string) (warnings []string, err error) {
 	assigned := map[string]any{}
 	for _, arg := range args {
 		path, text, ok := strings.Cut(arg, "=")
 		if !ok {
 			return nil, fmt.Errorf("%q: want FIELD=VALUE", arg)
+		}
+		if path == trustedNetworks+"+" || path == trustedNetworks+"-" {
+			list, err := editNetworks(settings[trustedNetworks], text, strings.HasSuffix(path, "+"))
+			if err != nil {
+				return nil, fmt.Errorf("%q: %w", arg, err)
+			}
+			settings[trustedNetworks] = list
+			assigned[trustedNetworks] = list
+			continue
 		}
 		v, err := SettingValue(path, text)
 		if err != nil {
@@ -43,9 +53,7 @@ func Assign(settings map[string]any, args []string) (warnings []string, err erro
 				delete(assigned, other)
 			}
 		}
-		if path == "ignored_external_labels" && (v == nil || len(Names(strings.Trim(text, `"`))) == 0) {
-			v = []any{} // the server leaves an omitted list unchanged
-		}
+		v = explicitValue(settings, path, text, v)
 		assigned[path] = v
 		if v == nil && known {
 			Reset(settings, path)
@@ -54,6 +62,24 @@ func Assign(settings map[string]any, args []string) (warnings []string, err erro
 		}
 	}
 	return warnings, nil
+}
+
+// explicitValue returns the value to send for an assignment. It spells out the default or the empty list for the
+// settings that the server would leave unchanged if they were omitted.
+func explicitValue(settings map[string]any, path, text string, v any) any {
+	isEmpty := len(Names(strings.Trim(text, `"`))) == 0
+	_, keepsDurability := settings[trustedNetworks] // both came with the same cluster version
+	switch {
+	case path == "ignored_external_labels" && (v == nil || isEmpty), path == trustedNetworks && isEmpty:
+		return []any{}
+	case v != nil:
+		return v
+	case path == trustedNetworks:
+		return []any{"loopback"}
+	case path == "tenant_defaults.durability" && keepsDurability:
+		return state.DurabilityFsync
+	}
+	return nil
 }
 
 // SettingValue parses the value of a FIELD=VALUE argument according to the field's type. It returns
