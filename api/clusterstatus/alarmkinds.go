@@ -108,7 +108,7 @@ var alarmKinds = [alarmKindCount]struct {
 	alarmBucketBlocks:      {"blocks", "history", "docs/runbooks.md#musterbucketblockslost", pagesAlways},
 	alarmGateway:           {"history", "gateways", "docs/query.md#reading-the-bucket", pagesAlways},
 	alarmAlertmanager:      {"alertmanager", "alertmanager", "docs/runbooks.md#musternotificationsfail", pagesAlways},
-	alarmServedCertificate: {"certificate", "certificates", "docs/secure.md#renew-a-certificate", pagesAlways},
+	alarmServedCertificate: {"certificate", "certificates", "docs/own-certificate.md#renew-a-certificate", pagesAlways},
 
 	alarmNotReady:        {check: "readiness", manual: "docs/recover.md"},
 	alarmWentBack:        {check: "state", manual: "docs/recover.md#a-data-directory-went-back-in-time"},
@@ -139,7 +139,7 @@ var alarmKinds = [alarmKindCount]struct {
 	alarmMoreRefusals:       {manual: "docs/write-api.md#senders-and-refused-writes"},
 	alarmTLS:                {manual: "docs/troubleshoot.md#tls-errors"},
 	alarmUntrusted:          {manual: "docs/secure.md#trust-a-network"},
-	alarmCertificateExpires: {manual: "docs/secure.md#renew-a-certificate"},
+	alarmCertificateExpires: {manual: "docs/own-certificate.md#renew-a-certificate"},
 	alarmOTLP:               {manual: "docs/write-api.md#otlp-conversion"},
 	alarmExternalLabels:     {manual: "docs/troubleshoot.md#doubled-sums"},
 	alarmSenderGroups:       {manual: "docs/write-api.md#pairs-of-prometheus-servers"},

@@ -5,5 +5,6 @@ scrape_configs:
     static_configs:
       - targets: [localhost:9090]
 remote_write:
-  - url: http://10.0.0.1:19291/api/v1/receive
+  - url: https://10.0.0.1:19291/api/v1/receive
     authorization: {credentials_file: team-a.token}
+    tls_config: {ca_file: muster-ca.pem, server_name: muster.internal}

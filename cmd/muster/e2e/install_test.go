@@ -106,16 +106,22 @@ func TestInstallDocumentRuns(t *testing.T) {
 			}
 		}
 		token := strings.TrimSpace(readText(t, filepath.Join(dir, "team-a.token")))
-		text := os.Expand(here("grafana.yml"), func(name string) string { return map[string]string{"MUSTER_TOKEN": token}[name] })
+		text := strings.ReplaceAll(here("grafana.yml"), "${MUSTER_TOKEN}", token)
 		require.NoError(t, yaml.Unmarshal([]byte(text), &grafana))
 		source := grafana.Datasources[0]
 		require.Equal(t, "prometheus", source.Type)
+		require.Equal(t, "true", source.JSONData["tlsAuthWithCACert"])
+		caFile := matchIn(t, source.SecureJSONData["tlsCACert"], `^\$__file\{/etc/grafana/(.+)\}$`)
+		verified := commonconfig.TLSConfig{CAFile: filepath.Join(dir, caFile), ServerName: source.JSONData["serverName"]}
+		reader, err := commonconfig.NewClientFromConfig(commonconfig.HTTPClientConfig{TLSConfig: verified}, "test", commonconfig.WithDialContextFunc(network.Dial))
+		require.NoError(t, err)
+		defer reader.CloseIdleConnections()
 		testkit.Eventually(b.t, "Grafana gets an answer", func() error {
 			ask, err := http.NewRequest(source.JSONData["httpMethod"], source.URL+"/api/v1/query", strings.NewReader(url.Values{"query": {"count(up)"}}.Encode()))
 			require.NoError(t, err)
 			ask.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 			ask.Header.Set(source.JSONData["httpHeaderName1"], source.SecureJSONData["httpHeaderValue1"])
-			return succeeds(b.client.Do(ask))
+			return succeeds(reader.Do(ask))
 		})
 	})
 }
@@ -146,7 +152,7 @@ func TestREADMERuns(t *testing.T) {
 // the pages on installation that their commands do not exercise.
 func TestInstallDocumentNamesWhatExists(t *testing.T) {
 	text := ""
-	for page := range strings.FieldsSeq("install one-machine three-machines checklist automate secure long-term-storage") {
+	for page := range strings.FieldsSeq("install one-machine three-machines checklist automate secure own-certificate long-term-storage") {
 		text += readDoc(t, "docs/"+page+".md")
 	}
 	var ports []string

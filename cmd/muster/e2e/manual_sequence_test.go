@@ -24,8 +24,9 @@ import (
 )
 
 const (
-	securePage = "docs/secure.md"
-	teamsPage  = "docs/teams.md"
+	securePage         = "docs/secure.md"
+	ownCertificatePage = "docs/own-certificate.md"
+	teamsPage          = "docs/teams.md"
 )
 
 var teams = []string{"team-a", "team-b", "team-c"}
@@ -66,7 +67,7 @@ func newJourney(t *testing.T) *journey {
 // local replaces the manual's addresses and paths.
 func (j *journey) local(text string) string {
 	return strings.NewReplacer(
-		"localhost:19291", j.nodes[0].cfg.Write, "10.0.0.9:19291", j.plain, "10.0.0.9:19443", j.secure, "IP:10.0.0", "IP:"+j.net,
+		"localhost:19291", j.nodes[0].cfg.Write, "10.0.0.1:19291", j.nodes[0].cfg.Write, "10.0.0.9:19291", j.plain, "10.0.0.9:19443", j.secure, "IP:10.0.0", "IP:"+j.net,
 		"localhost:9090", j.prom.address, "/etc/muster", j.prom.home, "old/", j.file("old"), "targets.yml", j.file("targets.yml"),
 		"chown prometheus", "chown "+strconv.Itoa(os.Geteuid()),
 	).Replace(text)
@@ -149,9 +150,9 @@ func (j *journey) startWithTLS(program, plain, secure string) {
 }
 
 func (j *journey) turnOnTLS(haproxy *balancer) {
-	j.run(sectionOf(j.t, securePage, "Get a certificate"))
-	require.NoError(j.t, os.WriteFile(j.file("web.yml"), []byte(j.example(securePage, "Get a certificate")), 0o600))
-	section := sectionOf(j.t, securePage, "Turn on TLS")
+	j.run(sectionOf(j.t, ownCertificatePage, "Get a certificate"))
+	require.NoError(j.t, os.WriteFile(j.file("web.yml"), []byte(j.example(ownCertificatePage, "Get a certificate")), 0o600))
+	section := sectionOf(j.t, ownCertificatePage, "Switch to it")
 	flags, err := configFromFlags(j.t, strings.Fields(j.local(matchIn(j.t, section, "`(--web.config.file .*?)`")))...)
 	require.NoError(j.t, err)
 	for i, n := range j.nodes {
@@ -165,7 +166,7 @@ func (j *journey) turnOnTLS(haproxy *balancer) {
 	j.secure = freeAddress(j.t, j.net+".9")
 	haproxy.kill()
 	j.startWithTLS("haproxy", j.plain, j.secure)
-	j.switchTo(j.example(securePage, "Turn on TLS"))
+	j.switchTo(j.example(ownCertificatePage, "Switch to it"))
 	j.settle()
 	j.run(section)
 }
@@ -203,13 +204,15 @@ func TestTheManualInSequenceLosesNoSample(t *testing.T) {
 	j.section("docs/one-machine.md", "A directory as the bucket")
 	j.section(threeMachinesPage, "Grow to three nodes")
 	j.awaitStatus("failure tolerance 1")
-	haproxy := j.startBalancer("haproxy", balancerExamples(t, "haproxy")[0], j.plain)
-	j.switchTo(j.example("docs/load-balancers.md", "Point the senders at it"))
 
 	j.run(sectionOf(t, securePage, "Give the senders tokens"))
 	j.switchTo(j.example(securePage, "Give the senders tokens"))
 	section := sectionOf(t, securePage, "Require tokens")
 	require.Contains(t, j.run(section), matchIn(t, section, `(warning: .* last such write was)`))
+
+	haproxy := j.startBalancer("haproxy", balancerExamples(t, "haproxy")[0], j.plain)
+	j.run(sectionOf(t, "docs/load-balancers.md", "Point the senders at it"))
+	j.switchTo(j.example("docs/load-balancers.md", "Point the senders at it"))
 	j.turnOnTLS(haproxy)
 
 	require.Contains(t, j.run(sectionOf(t, teamsPage, "Create the tenants and a token")), "url: https://")

@@ -33,6 +33,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/muster-metrics/muster/cmd/muster/cli"
+	"github.com/muster-metrics/muster/cmd/muster/fleet"
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
@@ -98,6 +99,8 @@ func newManual(t *testing.T) manual {
 	m.token = strings.TrimSpace(m.cli(0, "tenant", "token", "create", "team-a"))
 	m.save("team-a.token", m.token)
 	m.save("muster.token", m.token)
+	m.save("viewer.token", m.cli(0, "token", "create", "--role", "viewer"))
+	m.save("muster-ca.pem", m.cli(0, "cert", "ca"))
 	return m
 }
 
@@ -206,7 +209,7 @@ func (m manual) use(page, language, text string) {
 	case page == "docs/thanos.md", page == "docs/thanos-query.md": // these pages are tested by TestLongTermStorageAsTheManualSetsItUp
 	case begins("# hello.yml"): // this example is tested by TestTheGuidesPrintWhatTheyShow
 	case page == rulesPage: // this page is tested by TestRulesAsTheManualSetsThemUp
-	case page == "docs/secure.md", page == "docs/load-balancers.md": // these pages are tested by TestTheManualInSequenceLosesNoSample
+	case page == "docs/secure.md", page == "docs/own-certificate.md", page == "docs/load-balancers.md": // these pages are tested by TestTheManualInSequenceLosesNoSample
 	case begins("- action: keep"): // this example is tested by TestThanosAsTheManualRunsIt
 	case page == keepYearsPage: // this page is tested by TestKeepingWhatMattersAsTheManualSays
 	case begins("# shop.yml"): // this example is tested by TestMovingRulesAsTheManualSays
@@ -308,9 +311,13 @@ func (m manual) prometheusUses(page, text string) {
 	}
 	for _, scrape := range conf.ScrapeConfigs {
 		require.Contains(t, text, m.nodes[0].cfg.HTTP)
-		status, metrics := m.get(t, scrape.Scheme+"://"+m.nodes[0].cfg.HTTP+scrape.MetricsPath)
-		require.Equal(t, http.StatusOK, status)
-		require.Contains(t, metrics, "muster_")
+		client, err := commonconfig.NewClientFromConfig(scrape.HTTPClientConfig, "test")
+		require.NoError(t, err)
+		response, err := fleet.Ask(t.Context(), client, http.MethodGet, scrape.Scheme+"://"+m.nodes[0].cfg.HTTP+scrape.MetricsPath, nil, nil)
+		client.CloseIdleConnections()
+		require.NoError(t, err)
+		require.Equal(t, http.StatusOK, response.Status)
+		require.Contains(t, string(response.Body), "muster_")
 	}
 }
 

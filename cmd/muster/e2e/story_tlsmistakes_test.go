@@ -100,7 +100,7 @@ func TestMistakesInTLSAreRetriedAndReported(t *testing.T) {
 				require.Error(t, err)
 			}
 		}
-		for _, mistake := range []string{"write port, clients send plain HTTP", "OTLP port, clients send plain HTTP", "clients reject the node's", "clients send TLS, but it is off"} {
+		for _, mistake := range []string{"write port, clients send plain HTTP", "OTLP port, clients send plain HTTP", "clients reject the node's"} {
 			b.awaitStatus(mistake)
 		}
 		require.InDelta(t, 6, b.scrape(t, 2)[`muster_door_tls_failures_total{door="write"}`], 0)
@@ -111,6 +111,7 @@ func TestTheStatusCoversEveryServedCertificate(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b, files := ownCertificates(t, 1)
 		require.Contains(t, b.messagesOf(0, "tenant", "create", "a"), "url: https://example.com:")
+		require.NotContains(t, b.messagesOf(0, "tenant", "token", "create", "a"), "muster-ca.pem")
 		remote := []string{"--server", "https://" + b.nodes[0].cfg.HTTP, "--token-file", b.save("token", b.cli(0, "token", "create", "--role", "viewer")), "tenant", "list"}
 		b.cli(0, remote...)
 		for flag, file := range files {

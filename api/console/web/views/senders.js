@@ -55,13 +55,16 @@ function HowTo({ tenant, example, kind }) {
     <${Card} title=${'Send as ' + tenant} tools=${html`<${Switch} label="program" value=${kind} options=${kinds} onChange=${(v) => setQuery({ with: v })} />`}>
       <${Loaded} of=${members}>${({ members: nodes }) => {
         const byToken = settings.data?.tenant_auth !== 'header'
-        const reported = nodes.find((n) => n.remote_write_url)?.remote_write_url // older releases report only an address
-        const url = reported || `http://${nodes.find((n) => n.write_address)?.write_address || 'NODE:19291'}/api/v1/receive`
-        const text = snippets[kind]?.(url, tenant, byToken) || ''
+        const node = nodes.find((n) => n.remote_write_url)
+        const plain = !byToken && node?.tls_server_name // without a token, only a trusted address counts
+        const url = plain ? `http://${node.write_address}/api/v1/receive` : node?.remote_write_url || 'https://NODE:19291/api/v1/receive'
+        const serverName = byToken && node?.tls_server_name
+        const text = snippets[kind]?.(url, tenant, byToken, serverName) || ''
         return html`<div class="stack">
           ${byToken && html`<${Command} text=${`${example ? `muster tenant create ${tenant} --if-not-exists && ` : ''}muster tenant token create ${shellWord(tenant)} > ${shellWord(tenant)}.token`} />`}
+          ${serverName && html`<${Command} text="muster cert ca > muster-ca.pem" />`}
           <div class="snippet" data-test="snippet"><pre class="block">${text}</pre><${CopyButton} text=${text} label="copy the configuration" /></div>
-          <p class="small soft">${text.includes('MUSTER_TOKEN') && 'Set MUSTER_TOKEN to the token in the environment of the sender. '}Send to a load balancer in front of the nodes, or to a single node.${!reported && ' Use https if the write port has TLS.'}</p></div>`
+          <p class="small soft">${text.includes('MUSTER_TOKEN') && 'Set MUSTER_TOKEN to the token in the environment of the sender. '}Send to a load balancer in front of the nodes, or to a single node.${!byToken && ' A sender outside trusted_networks needs TLS and a token.'}</p></div>`
       }}<//>
     <//>`
 }
@@ -69,24 +72,31 @@ function HowTo({ tenant, example, kind }) {
 const quoted = (text) => JSON.stringify(text)
 
 const snippets = {
-  prometheus: (url, tenant, byToken) => `remote_write:
+  prometheus: (url, tenant, byToken, serverName) => `remote_write:
   - url: ${url}
     # protobuf_message: io.prometheus.write.v2.Request  # remote write 2.0, for Prometheus 3
-    ${byToken ? `authorization: {credentials_file: ${quoted(tenant + '.token')}}` : `headers: {THANOS-TENANT: ${quoted(tenant)}}`}
+    ${byToken ? `authorization: {credentials_file: ${quoted(tenant + '.token')}}` : `headers: {THANOS-TENANT: ${quoted(tenant)}}`}${serverName ? `
+    tls_config: {ca_file: muster-ca.pem, server_name: ${serverName}}` : ''}
     send_exemplars: true
     send_native_histograms: true`,
-  otlp: (url, tenant, byToken) => `exporters:
+  otlp: (url, tenant, byToken, serverName) => `exporters:
   otlp_http:
     metrics_endpoint: ${url.replace(/receive$/, 'otlp/v1/metrics')}
-    headers: ${byToken ? '{Authorization: "Bearer ${env:MUSTER_TOKEN}"}' : `{THANOS-TENANT: ${quoted(tenant)}}`}
+    headers: ${byToken ? '{Authorization: "Bearer ${env:MUSTER_TOKEN}"}' : `{THANOS-TENANT: ${quoted(tenant)}}`}${serverName ? `
+    tls: {ca_file: muster-ca.pem, server_name_override: ${serverName}}` : ''}
     retry_on_failure: {max_elapsed_time: 0}`,
-  vmagent: (url, tenant, byToken) => `vmagent -promscrape.config=prometheus.yml \\
-  -remoteWrite.url=${url} \\
+  vmagent: (url, tenant, byToken, serverName) => `vmagent -promscrape.config=prometheus.yml \\
+  -remoteWrite.url=${url} \\${serverName ? `
+  -remoteWrite.tlsCAFile=muster-ca.pem -remoteWrite.tlsServerName=${serverName} \\` : ''}
   ${byToken ? `-remoteWrite.bearerTokenFile=${shellWord(tenant + '.token')}` : `-remoteWrite.headers=${shellWord('THANOS-TENANT: ' + tenant)}`}`,
-  alloy: (url, tenant, byToken) => `prometheus.remote_write "muster" {
+  alloy: (url, tenant, byToken, serverName) => `prometheus.remote_write "muster" {
   endpoint {
     url = "${url}"
-    ${byToken ? 'bearer_token = sys.env("MUSTER_TOKEN")' : `headers = { "THANOS-TENANT" = ${quoted(tenant)} }`}
+    ${byToken ? 'bearer_token = sys.env("MUSTER_TOKEN")' : `headers = { "THANOS-TENANT" = ${quoted(tenant)} }`}${serverName ? `
+    tls_config {
+      ca_file = "muster-ca.pem"
+      server_name = "${serverName}"
+    }` : ''}
   }
 }`,
 }
