@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/muster-metrics/muster/cluster/network"
+	"github.com/muster-metrics/muster/cluster/redact"
 	"github.com/muster-metrics/muster/proto/storepb"
 )
 
@@ -98,7 +99,7 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 // poll checks the gateway's health periodically until ctx is canceled.
 func (e *endpoint) poll(ctx context.Context) {
 	for {
-		err := e.checkHealth(ctx)
+		err := redact.Error(e.checkHealth(ctx))
 		if ctx.Err() != nil {
 			return
 		}
@@ -189,7 +190,7 @@ func (e *endpoint) call(parent context.Context, method string, r read) error {
 	e.metrics.requests.WithLabelValues(e.address, method, result).Inc()
 	e.metrics.seconds.WithLabelValues(method).Observe(time.Since(start).Seconds())
 	if s, ok := status.FromError(err); ok && result == resultError {
-		return errors.New(s.Message())
+		err = errors.New(s.Message())
 	}
-	return err
+	return redact.Error(err) // a gateway passes on the errors of its bucket
 }

@@ -36,7 +36,7 @@ func ReadWeb(file string) (*Web, error) {
 	}
 	c, err := parseWeb(file, text)
 	if err != nil {
-		return nil, fmt.Errorf("--web.config.file: %w", usertext.Explain(text, err))
+		return nil, fmt.Errorf("--web.config.file: %w", usertext.ExplainConfig(text, err))
 	}
 	return c, nil
 }

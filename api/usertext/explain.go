@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"strings"
 	"unicode"
+
+	"github.com/muster-metrics/muster/cluster/redact"
 )
 
 // Explain rewrites an error from reading YAML or JSON text for the user who wrote the text. It
@@ -31,6 +33,11 @@ func Explain(text []byte, err error) error {
 		return describeMismatch(m[1], m[2], m[3])
 	})
 	return &explainedError{nextError.ReplaceAllString(message, "; line "), err}
+}
+
+// ExplainConfig is Explain for an operator's configuration, whose secrets the result does not quote.
+func ExplainConfig(text []byte, err error) error {
+	return Explain(text, redact.InConfig(text).Error(err))
 }
 
 type explainedError struct {

@@ -13,6 +13,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/thanos-io/objstore"
 	"go.yaml.in/yaml/v2"
+
+	"github.com/muster-metrics/muster/cluster/redact"
 )
 
 // bucketConfig is Thanos' object storage configuration. Only the provider parses Config, so that
@@ -67,22 +69,16 @@ func Open(conf []byte, log *slog.Logger, reg prometheus.Registerer) (objstore.Bu
 		open = p.openLate
 	}
 	proxy := &proxyUse{}
-	bucket, err := open(inner, kitLog{log}, proxy)
+	secrets := redact.InConfig(conf)
+	bucket, err := open(inner, kitLog{log, secrets}, proxy)
 	if err != nil {
-		return nil, fmt.Errorf("open %s bucket: %w", strings.ToUpper(c.Type), err)
+		return nil, fmt.Errorf("open %s bucket: %w", strings.ToUpper(c.Type), secrets.Error(err))
 	}
 	bucket = objstore.NewPrefixedBucket(bucket, c.Prefix)
 	if reg != nil {
 		reg = prometheus.WrapRegistererWithPrefix("thanos_", reg) // metric names that Thanos' dashboards expect
 	}
-	return configuredBucket{objstore.WrapWithMetrics(bucket, reg, bucket.Name()), locationOf(bucket, c.Prefix, inner), proxy}, nil
-}
-
-// configuredBucket is a bucket with the parts of its configuration that NewTimed needs.
-type configuredBucket struct {
-	objstore.Bucket
-	location string
-	proxy    *proxyUse
+	return configuredBucket{objstore.WrapWithMetrics(bucket, reg, bucket.Name()), locationOf(bucket, c.Prefix, inner), proxy, secrets}, nil
 }
 
 // locationOf returns a hash of the settings that locate a bucket. It changes if the operator
@@ -131,8 +127,11 @@ func checkEndpoint(inner []byte) error {
 	return nil
 }
 
-// kitLog is a go-kit logger that forwards the log lines of the object storage clients to slog.
-type kitLog struct{ log *slog.Logger }
+// kitLog is a go-kit logger that forwards the log lines of the object storage clients to slog, without secrets.
+type kitLog struct {
+	log     *slog.Logger
+	secrets redact.Secrets
+}
 
 // Log implements go-kit's Logger.
 func (k kitLog) Log(keyvals ...any) error {
@@ -151,6 +150,12 @@ func (k kitLog) Log(keyvals ...any) error {
 			args = append(args, key, val)
 		}
 	}
-	k.log.Log(context.Background(), level, msg, args...)
+	if !k.log.Enabled(context.Background(), level) {
+		return nil
+	}
+	for i := 1; i < len(args); i += 2 {
+		args[i] = k.secrets.Text(fmt.Sprint(args[i]))
+	}
+	k.log.Log(context.Background(), level, k.secrets.Text(msg), args...)
 	return nil
 }

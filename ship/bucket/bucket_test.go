@@ -123,7 +123,7 @@ func (f *failing) Read(p []byte) (int, error) {
 
 func TestProvidersLogThroughSlog(t *testing.T) {
 	var out bytes.Buffer
-	k := kitLog{slog.New(slog.NewTextHandler(&out, nil))}
+	k := kitLog{log: slog.New(slog.NewTextHandler(&out, nil))}
 	require.NoError(t, k.Log("level", "warn", "msg", "slow", "op", "get", "odd"))
 	if got := out.String(); !strings.Contains(got, "level=WARN msg=slow op=get") {
 		t.Errorf("line %q", got)

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -20,6 +19,7 @@ import (
 	"go.yaml.in/yaml/v2"
 
 	"github.com/muster-metrics/muster/cluster/network"
+	"github.com/muster-metrics/muster/cluster/redact"
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
@@ -72,6 +72,7 @@ type Target struct {
 	relabel   []*relabel.Config
 	client    *http.Client
 	closeIdle func()
+	secrets   redact.Secrets // of the configuration file
 }
 
 // String returns the URL to which alerts are posted, without credentials.
@@ -114,15 +115,21 @@ func staticTarget(address string) discovery.StaticConfig {
 var (
 	errDiscovery = errors.New("service discovery is not supported: list the Alertmanagers in static_configs")
 	errLayout    = errors.New("want names such as `default` at the top level, each with the content of a Prometheus `alerting` section")
-
-	// credentials matches the user and password of a quoted URL.
-	credentials = regexp.MustCompile(`"(?:[^"\\]|\\.)*@`)
 )
-
-func redact(err error) string { return credentials.ReplaceAllString(err.Error(), `"xxxxx@`) }
 
 // Parse reads YAML that maps names to Prometheus' `alerting` sections. Relative paths start at dir.
 func Parse(text []byte, dir string) (Alertmanagers, error) {
+	secrets := redact.InConfig(text)
+	all, err := parse(text, dir)
+	for _, targets := range all {
+		for _, t := range targets {
+			t.secrets = secrets
+		}
+	}
+	return all, secrets.Error(err)
+}
+
+func parse(text []byte, dir string) (Alertmanagers, error) {
 	var outline map[string]any
 	if err := yaml.Unmarshal(text, &outline); err != nil {
 		return nil, err
@@ -138,7 +145,7 @@ func Parse(text []byte, dir string) (Alertmanagers, error) {
 		if strings.Contains(err.Error(), "_sd_configs not found") {
 			return nil, errDiscovery
 		}
-		return nil, errors.New(redact(err))
+		return nil, err
 	}
 	all := Alertmanagers{}
 	for _, name := range slices.Sorted(maps.Keys(sections)) {
@@ -147,7 +154,7 @@ func Parse(text []byte, dir string) (Alertmanagers, error) {
 		}
 		targets, err := newSection(sections[name], dir)
 		if err != nil {
-			return nil, fmt.Errorf("section %q: %s", name, redact(err))
+			return nil, fmt.Errorf("section %q: %w", name, err)
 		}
 		all[name] = targets
 	}

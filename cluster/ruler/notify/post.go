@@ -3,7 +3,6 @@ package notify
 import (
 	"bytes"
 	"context"
-	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -15,6 +14,8 @@ import (
 
 	"github.com/prometheus/common/version"
 	"github.com/prometheus/prometheus/notifier"
+
+	"github.com/muster-metrics/muster/cluster/redact"
 )
 
 const maxResponseBytes = 64 << 10
@@ -45,7 +46,7 @@ func isInvalid(err error) bool {
 func describe(err error) string {
 	text := err.Error()
 	if statusOf(err) == 0 {
-		text, _, _ = strings.Cut(redact(err), "\n") // further lines can quote the response of an OAuth server
+		text, _, _ = strings.Cut(text, "\n") // further lines can quote the response of an OAuth server
 	}
 	return strings.ToValidUTF8(fmt.Sprintf("%.400s", text), "?")
 }
@@ -72,13 +73,14 @@ func (t *Target) post(ctx context.Context, alerts []*notifier.Alert) error {
 	req.Header.Set("User-Agent", version.PrometheusUserAgent())
 	resp, err := t.client.Do(req)
 	if err != nil {
-		return fmt.Errorf("cannot reach the Alertmanager: %w", err)
+		return fmt.Errorf("cannot reach the Alertmanager: %w", t.secrets.Error(err))
 	}
 	defer resp.Body.Close()
 	content, _ := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes)) // the status alone decides
 	switch {
 	case resp.StatusCode/100 != 2:
-		text := fmt.Sprintf("%s refused the request with %d %s: %s", t, resp.StatusCode, http.StatusText(resp.StatusCode), reason(content, resp.Request.Header))
+		secrets := slices.Concat(t.secrets, redact.InHeader(resp.Request.Header))
+		text := fmt.Sprintf("%s refused the request with %d %s: %s", t, resp.StatusCode, http.StatusText(resp.StatusCode), reason(content, secrets))
 		return refusalError{resp.StatusCode, strings.TrimSuffix(text, ": ")}
 	case resp.Request.Method != http.MethodPost:
 		return refusalError{http.StatusFound, fmt.Sprintf("%s responded with a redirect that discards the alerts: check the URL and the credentials", t)}
@@ -86,29 +88,12 @@ func (t *Target) post(ctx context.Context, alerts []*notifier.Alert) error {
 	return nil
 }
 
-// reason returns the start of a response as one line. It hides the request's credentials, which a proxy may repeat.
-func reason(content []byte, sent http.Header) string {
+// reason returns the start of a response as one line. It hides the secrets, which a proxy may repeat.
+func reason(content []byte, secrets redact.Secrets) string {
 	var text string
 	if json.Unmarshal(content, &text) != nil { // Alertmanager's reasons are JSON strings
 		text = string(content)
 	}
-	var secrets []string
-	for name, values := range sent {
-		if name != "Content-Type" && name != "User-Agent" {
-			secrets = append(secrets, values...)
-		}
-	}
-	_, token, _ := strings.Cut(sent.Get("Authorization"), " ")
-	basic, _ := base64.StdEncoding.DecodeString(token) // other schemes have no password
-	_, password, _ := strings.Cut(string(basic), ":")
-	secrets = append(secrets, token, password)
-	slices.SortFunc(secrets, func(a, b string) int { return len(b) - len(a) })
-	var pairs []string
-	for _, secret := range secrets {
-		if secret != "" {
-			pairs = append(pairs, secret, "xxxxx")
-		}
-	}
-	text = strings.NewReplacer(pairs...).Replace(text)
+	text = secrets.Text(text)
 	return fmt.Sprintf("%.250s", strings.Join(strings.Fields(text), " "))
 }

@@ -81,7 +81,7 @@ func (e *eraseRun) run() error {
 	}
 	bkt, err := bucket.Open(conf, nil, nil)
 	if err != nil {
-		return usageError(fmt.Errorf("%s: %w", source, usertext.Explain(conf, err)))
+		return usageError(fmt.Errorf("%s: %w", source, usertext.ExplainConfig(conf, err)))
 	}
 	defer bkt.Close()
 	scratch, err := openScratch(cmp.Or(e.c.String("scratch-dir"), os.TempDir()))

@@ -39,8 +39,8 @@ func Main(programVersion string) int {
 // ignoreEmptyVariables unsets empty MUSTER_* environment variables so that the flag defaults apply.
 // Systemd units and Compose files often set variables to the empty string.
 func ignoreEmptyVariables() {
-	for _, pair := range os.Environ() {
-		if name, value, _ := strings.Cut(pair, "="); strings.TrimSpace(value) == "" && strings.HasPrefix(name, "MUSTER_") {
+	for _, pair := range ownVariables() {
+		if name, value, _ := strings.Cut(pair, "="); strings.TrimSpace(value) == "" {
 			_ = os.Unsetenv(name)
 		}
 	}

@@ -118,7 +118,7 @@ func remoteClient(c *cli.Context, server string) (*client, error) {
 		http:  &http.Client{Transport: &http.Transport{DialContext: network.Dial, TLSClientConfig: conf, MaxIdleConnsPerHost: maxConcurrentChanges}},
 		base:  strings.TrimSuffix(server, "/"),
 		token: token,
-		where: server,
+		where: u.Redacted(),
 	}, nil
 }
 

@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/cause"
+	"github.com/muster-metrics/muster/cluster/redact"
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
@@ -70,7 +72,7 @@ type exitError struct{ code int }
 
 func (e exitError) Error() string { return fmt.Sprintf("exit %d", e.code) }
 
-// report prints err and returns the exit code.
+// report prints err without secrets, and returns the exit code.
 func report(std stdio, argv []string, err error) int {
 	var exit exitError
 	switch {
@@ -84,6 +86,9 @@ func report(std stdio, argv []string, err error) int {
 	if f.Next == "" {
 		f.Next = nextStep(f, err, argv)
 	}
+	secrets := redact.InArguments(slices.Concat(argv, ownVariables()))
+	f.Text = secrets.Text(f.Text)
+	f.Next = secrets.Text(f.Next)
 	if argsWantJSON(argv) {
 		_ = json.NewEncoder(std.err).Encode(f)
 		return f.Code
@@ -99,6 +104,11 @@ func report(std stdio, argv []string, err error) int {
 		std.notef("  next:  %s\n", f.Next)
 	}
 	return f.Code
+}
+
+// ownVariables returns the MUSTER_* environment variables, as NAME=VALUE.
+func ownVariables() []string {
+	return slices.DeleteFunc(os.Environ(), func(pair string) bool { return !strings.HasPrefix(pair, "MUSTER_") })
 }
 
 // nextStep suggests a next step for an error that does not include one.

@@ -40,7 +40,7 @@ func readAlertmanagers(file string) (sections notify.Alertmanagers, err error) {
 		sections, err = notify.Parse(usertext.FromJSON(text), filepath.Dir(file))
 	}
 	if err != nil {
-		return nil, fmt.Errorf("--alertmanager.config-file %s: %w", file, usertext.Explain(text, err))
+		return nil, fmt.Errorf("--alertmanager.config-file %s: %w", file, usertext.ExplainConfig(text, err))
 	}
 	return sections, nil
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/usertext"
+	"github.com/muster-metrics/muster/cluster/redact"
 	"github.com/muster-metrics/muster/cmd/muster/cli/display"
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/cmd/muster/server/logging"
@@ -89,7 +90,7 @@ func logHandler(c *cli.Context, to io.Writer) (slog.Handler, error) {
 	if err := level.UnmarshalText([]byte(c.String("log.level"))); err != nil {
 		return nil, fmt.Errorf("--log.level %q: want debug, info, warn or error", c.String("log.level"))
 	}
-	opts := &slog.HandlerOptions{Level: level, ReplaceAttr: logging.Truncate}
+	opts := &slog.HandlerOptions{Level: level, ReplaceAttr: cleanLogField}
 	switch c.String("log.format") {
 	case "logfmt":
 		return slog.NewTextHandler(to, opts), nil
@@ -98,6 +99,18 @@ func logHandler(c *cli.Context, to io.Writer) (slog.Handler, error) {
 	default:
 		return nil, fmt.Errorf("--log.format %q: want logfmt or json", c.String("log.format"))
 	}
+}
+
+// cleanLogField shortens a log message or field, and removes the secrets that a library or a file's name has brought in.
+func cleanLogField(groups []string, a slog.Attr) slog.Attr {
+	a = logging.Truncate(groups, a)
+	if kind := a.Value.Kind(); kind == slog.KindString || kind == slog.KindAny {
+		text := a.Value.String()
+		if clean := redact.Text(text); clean != text {
+			a = slog.String(a.Key, clean)
+		}
+	}
+	return a
 }
 
 func droppedLines(reason string, count func() uint64) prometheus.Collector {

@@ -65,7 +65,7 @@ func (n *Node) newBucket() (err error) {
 	}
 	objects, err := n.openBucket()
 	if err != nil {
-		return fmt.Errorf("%s: %w", cmp.Or(n.cfg.BucketSource, "bucket"), usertext.Explain(n.cfg.Bucket, err))
+		return fmt.Errorf("%s: %w", cmp.Or(n.cfg.BucketSource, "bucket"), usertext.ExplainConfig(n.cfg.Bucket, err))
 	}
 	b := &Bucket{
 		objects:        objects,

@@ -26,6 +26,7 @@ import (
 
 	"github.com/muster-metrics/muster/api/tlsconfig"
 	"github.com/muster-metrics/muster/api/usertext"
+	"github.com/muster-metrics/muster/cluster/redact"
 )
 
 // Config is a tracing configuration in the Thanos format. Only the type OTLP is supported.
@@ -33,7 +34,8 @@ type Config struct {
 	Type   string     `yaml:"type"`
 	Config otlpConfig `yaml:"config"`
 
-	pasted error // a non-breaking space that has become part of a value
+	secrets redact.Secrets
+	pasted  error // a non-breaking space that has become part of a value
 }
 
 type otlpConfig struct {
@@ -71,9 +73,10 @@ type Exporter struct{ Provider *sdktrace.TracerProvider }
 func Parse(conf []byte) (*Config, error) {
 	c, err := parse(conf)
 	if c != nil {
+		c.secrets = redact.InConfig(conf)
 		c.pasted = usertext.CheckPasted(conf)
 	}
-	return c, usertext.Explain(conf, err)
+	return c, usertext.ExplainConfig(conf, err)
 }
 
 func parse(conf []byte) (*Config, error) {
@@ -157,21 +160,21 @@ func Start(c *Config, node, version string, log *slog.Logger) (*Exporter, error)
 	}
 	exporter := otlptrace.NewUnstarted(c.Config.client())
 	if err := exporter.Start(context.Background()); err != nil {
-		return nil, fmt.Errorf("start trace exporter: %w", err)
+		return nil, fmt.Errorf("start trace exporter: %w", c.secrets.Error(err))
 	}
-	logExportErrors(log)
+	logExportErrors(log, c.secrets)
 	return &Exporter{sdktrace.NewTracerProvider(
 		sdktrace.WithBatcher(exporter), sdktrace.WithSampler(c.Config.sampler), sdktrace.WithResource(c.Config.resource(node, version)),
 	)}, nil
 }
 
 // logExportErrors logs the exporter's errors, at most one per minute.
-func logExportErrors(log *slog.Logger) {
+func logExportErrors(log *slog.Logger, secrets redact.Secrets) {
 	var last atomic.Int64
 	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) {
 		now, logged := time.Now().Unix(), last.Load()
 		if now-logged >= 60 && last.CompareAndSwap(logged, now) {
-			log.Warn("failed to export traces", "err", err)
+			log.Warn("failed to export traces", "err", secrets.Error(err))
 		}
 	}))
 }
