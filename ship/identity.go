@@ -59,9 +59,10 @@ func (k knownBucket) next(id, location string) knownBucket {
 // by checking for a marker object whose name is the bucket's ID. The marker is missing from an
 // empty mount point, behind a misrouted proxy, and in a recreated bucket.
 type identity struct {
-	bucket   objstore.Bucket
-	ledger   *Ledger
-	location string
+	bucket    objstore.Bucket
+	ledger    *Ledger
+	location  string
+	directory string // see bucket.Timed.Directory
 
 	resolving layout.Semaphore
 	confirmed atomic.Value // bucket ID as a string; empty until the marker object has been found
@@ -162,6 +163,9 @@ func (i *identity) recognize(ctx context.Context, known knownBucket) (string, er
 		return cmp.Or(oldest, known.ID), nil
 	case known.Location == i.location:
 		return "", fmt.Errorf("%w (no %s%s%s)", errOtherBucket, layout.IdentityPrefix, known.ID, layout.MarkerSuffix)
+	}
+	if _, err := os.Stat(i.directory); i.directory != "" && errors.Is(err, fs.ErrNotExist) {
+		return "", fmt.Errorf("the bucket's directory %s does not exist: correct its name, or create it to move to an empty bucket", i.directory)
 	}
 	// The operator has configured another bucket. The upload ledger is cleared before the new
 	// bucket's ID is saved, so that a crash in between only repeats this step.

@@ -63,7 +63,7 @@ func (b *MonitoredBucket) Unmonitored() *bucket.Timed {
 // must be called before the bucket is used.
 func (b *MonitoredBucket) bind(l *Ledger) {
 	l.doubted.Store(true)
-	b.identity = &identity{bucket: b.Timed, ledger: l, location: b.Location, resolving: layout.NewSemaphore()}
+	b.identity = &identity{bucket: b.Timed, ledger: l, location: b.Location, directory: b.Directory, resolving: layout.NewSemaphore()}
 }
 
 // ID returns the ID that all nodes with this bucket share, or "" if it is not known.

@@ -74,11 +74,17 @@ func Open(conf []byte, log *slog.Logger, reg prometheus.Registerer) (objstore.Bu
 	if err != nil {
 		return nil, fmt.Errorf("open %s bucket: %w", strings.ToUpper(c.Type), secrets.Error(err))
 	}
+	out := configuredBucket{proxy: proxy, secrets: secrets}
+	if f, isFolder := bucket.(*folder); isFolder {
+		out.directory = f.root
+	}
 	bucket = objstore.NewPrefixedBucket(bucket, c.Prefix)
 	if reg != nil {
 		reg = prometheus.WrapRegistererWithPrefix("thanos_", reg) // metric names that Thanos' dashboards expect
 	}
-	return configuredBucket{objstore.WrapWithMetrics(bucket, reg, bucket.Name()), locationOf(bucket, c.Prefix, inner), proxy, secrets}, nil
+	out.Bucket = objstore.WrapWithMetrics(bucket, reg, bucket.Name())
+	out.location = locationOf(bucket, c.Prefix, inner)
+	return out, nil
 }
 
 // locationOf returns a hash of the settings that locate a bucket. It changes if the operator

@@ -13,9 +13,10 @@ import (
 // configuration that NewTimed needs.
 type configuredBucket struct {
 	objstore.Bucket
-	location string
-	proxy    *proxyUse
-	secrets  redact.Secrets
+	location  string
+	directory string
+	proxy     *proxyUse
+	secrets   redact.Secrets
 }
 
 func (b configuredBucket) Upload(ctx context.Context, name string, r io.Reader, opts ...objstore.ObjectUploadOption) error {

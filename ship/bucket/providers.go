@@ -79,8 +79,11 @@ var providers = map[objstore.ObjProvider]provider{
 	}},
 }
 
-// Stop the BOS library's logger, which runs a goroutine even though it writes nothing.
-func init() { bcelog.Close() }
+func init() {
+	bcelog.Close() // the BOS library's logger runs a goroutine even though it writes nothing
+	// A mistyped name must not create a container, which would pass for an empty bucket.
+	azure.DefaultConfig.StorageCreateContainer = false
+}
 
 // providerOf returns the provider for a configuration's bucket type.
 func providerOf(kind string) (provider, bool) {

@@ -17,8 +17,9 @@ const RequestTimeout = time.Minute
 // Timed is a bucket with a deadline for every call that muster makes.
 type Timed struct {
 	objstore.Bucket
-	Location string        // describes where the bucket is; "" unless it comes from Open
-	Limit    time.Duration // timeout of one request
+	Location  string        // describes where the bucket is; "" unless it comes from Open
+	Directory string        // the root of a FILESYSTEM bucket, which its first upload creates; otherwise ""
+	Limit     time.Duration // timeout of one request
 	// Guard, if set, can refuse to write or delete an object. Its errors are no failures of the bucket.
 	Guard  func(ctx context.Context, name string, deletes bool) error
 	proxy  *proxyUse // adds the HTTP proxy's address to errors; may be nil
@@ -28,7 +29,7 @@ type Timed struct {
 // NewTimed adds deadlines to a bucket. It calls failed with the error of each failed request.
 func NewTimed(b objstore.Bucket, failed func(context.Context, error)) *Timed {
 	c, _ := b.(configuredBucket)
-	return &Timed{Bucket: b, Location: c.location, Limit: RequestTimeout, proxy: c.proxy, failed: failed}
+	return &Timed{Bucket: b, Location: c.location, Directory: c.directory, Limit: RequestTimeout, proxy: c.proxy, failed: failed}
 }
 
 // Explain adds the address of the HTTP proxy, if one is used, to an error.
