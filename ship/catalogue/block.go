@@ -206,6 +206,7 @@ func ParseMeta(text []byte, id ulid.ULID, names Labels) (Meta, error) {
 		Stats            struct{ NumSamples uint64 }
 		Author           int64   `json:"muster_instance"`
 		Content          Content `json:"muster_content"`
+		Checksum         string  `json:"muster_checksum"`
 		Compaction       struct {
 			Sources []ulid.ULID
 			Parents []struct{ ULID ulid.ULID }
@@ -222,6 +223,9 @@ func ParseMeta(text []byte, id ulid.ULID, names Labels) (Meta, error) {
 	}
 	if json.Unmarshal(text, &m) != nil || m.ULID != id {
 		return Meta{}, fmt.Errorf("read block %s: %w", id, ErrBadMeta)
+	}
+	if m.Checksum != "" && m.Checksum != Checksum(id, m.MinTime, m.MaxTime, m.Thanos.Downsample.Resolution, m.Thanos.Labels) {
+		return Meta{}, fmt.Errorf("read block %s: %w: its labels or times do not match muster_checksum", id, ErrBadMeta)
 	}
 	var ancestors []ulid.ULID
 	for _, source := range m.Compaction.Sources {

@@ -2,6 +2,7 @@ package layout
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -15,7 +16,6 @@ import (
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/recheck"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
-	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
 var (
@@ -91,11 +91,23 @@ func (d *Download) fetchIndex(ctx context.Context) error {
 	if err := d.fetch(ctx, MetaName); err != nil {
 		return err
 	}
-	if err := durable.ReadJSON(filepath.Join(d.Dir, MetaName), &d.Meta); err != nil {
+	if err := d.readMeta(); err != nil {
 		return fmt.Errorf("%w: %w", ErrUnreadable, err)
 	}
 	d.Filter.extra = labels.NewBuilder(labels.FromMap(d.Meta.Thanos.Labels)).Del(d.Filter.Names...).Labels()
 	return nil
+}
+
+// readMeta reads the fetched meta.json. It verifies the checksum, because the file may have changed since the listing.
+func (d *Download) readMeta() error {
+	text, err := os.ReadFile(filepath.Join(d.Dir, MetaName))
+	if err != nil {
+		return err
+	}
+	if _, err := catalogue.ParseMeta(text, d.ID, catalogue.Labels{}); err != nil {
+		return err
+	}
+	return json.Unmarshal(text, &d.Meta)
 }
 
 // FetchAll fetches the whole block and verifies its checksums.

@@ -113,9 +113,13 @@ func MetaOf(b blockdir.Block, id ulid.ULID, external labels.Labels, now time.Tim
 	return m, nil
 }
 
-// Encode returns the content of meta.json.
+// Encode returns the content of meta.json, with its checksum.
 func (m Meta) Encode() ([]byte, error) {
-	data, err := json.MarshalIndent(m, "", "\t")
+	file := struct {
+		Meta
+		Checksum string `json:"muster_checksum"`
+	}{m, catalogue.Checksum(m.ULID, m.MinTime, m.MaxTime, m.Thanos.Downsample.Resolution, m.Thanos.Labels)}
+	data, err := json.MarshalIndent(file, "", "\t")
 	if err != nil {
 		return nil, err
 	}
