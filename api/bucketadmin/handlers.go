@@ -30,6 +30,7 @@ const (
 // Cluster is the part of cluster.Node that the handlers use.
 type Cluster interface {
 	State() *state.State
+	ReportedHealth() []*clusterpb.Health
 	Barrier(context.Context) (uint64, error)
 	Propose(context.Context, *clusterpb.Command) (*clusterpb.ProposeResponse, error)
 }
@@ -91,6 +92,14 @@ func (h *handlers) confirmedState(ctx context.Context) (*state.State, error) {
 		return nil, err
 	}
 	return h.Cluster.State(), nil
+}
+
+// checkSameBucket returns an error if another member uses a different bucket, and so would miss this node's changes.
+func (h *handlers) checkSameBucket() error {
+	if node := catalogue.MemberWithOtherBucket(h.Bucket.ID(), h.Cluster.ReportedHealth(), h.Bucket.Markers()); node != "" {
+		return admin.Conflict(h.Node+" and "+node+" use different buckets", "see `muster cluster status`, give all nodes the same bucket, and repeat the command")
+	}
+	return nil
 }
 
 // relist publishes a new catalogue and passes it to use. It starts again if either returns layout.ErrRelist.

@@ -81,6 +81,9 @@ func (h *handlers) importTenants(ctx context.Context, id string) ([]string, erro
 	if h.importer == nil {
 		return nil, h.errNoBucket()
 	}
+	if err := h.checkSameBucket(); err != nil {
+		return nil, err
+	}
 	return h.importer.Tenants(ctx)
 }
 

@@ -33,7 +33,8 @@ type importCheck struct {
 	ListedMs int64  `json:"listed_ms"`
 }
 
-// target looks up a tenant in a control state that the leader has confirmed.
+// target looks up a tenant in a control state that the leader has confirmed. Each step of an import or undo calls it,
+// so it also checks that the members share the bucket.
 func (h *handlers) target(ctx context.Context, id string) (none layout.ImportTarget, _ error) {
 	st, err := h.confirmedState(ctx)
 	switch {
@@ -44,7 +45,7 @@ func (h *handlers) target(ctx context.Context, id string) (none layout.ImportTar
 	case h.importer == nil:
 		return none, h.errNoBucket()
 	}
-	return layout.ImportTargetOf(st, st.Tenant(id)), nil
+	return layout.ImportTargetOf(st, st.Tenant(id)), h.checkSameBucket()
 }
 
 func (h *handlers) errNoBucket() error {
@@ -173,6 +174,9 @@ func (h *handlers) localProgress(ctx context.Context, q importCheck) (out admin.
 		if err := h.Catalogue.Load(ctx); err != nil {
 			return out, err
 		}
+	}
+	if err := h.checkSameBucket(); err != nil { // a newer catalogue of another bucket proves nothing
+		return out, err
 	}
 	st := h.Cluster.State()
 	if isBehind() || q.Tenant != "" && st.Tenant(q.Tenant) == nil {

@@ -35,6 +35,9 @@ func (h *handlers) takeOver(r *http.Request) (any, error) {
 	case !st.Supports(state.BucketClaims):
 		return nil, admin.Conflict("taking over the bucket needs cluster version 8", "wait a minute after all members run this release, and remove the lost members")
 	}
+	if err := h.checkSameBucket(); err != nil {
+		return nil, err
+	}
 	other, err := h.Claim.TakeOver(r.Context(), admin.CommandOf(r), dry)
 	if claim.IsRefusal(err) {
 		return nil, admin.Conflict(err.Error(), "see `muster cluster status`, and repeat the command")

@@ -201,16 +201,28 @@ var ErrMissedImport = errors.New("this node's catalogue of the bucket is older t
 // with the given ID and markers, may lack blocks of a tenant.
 func (c *Catalogue) Doubt(tenant, bucketID string, members []*clusterpb.Health, markers ...string) error {
 	for _, h := range members {
-		switch r := h.GetReport(); {
-		case r.GetCatalogue().GetImports()[tenant] > c.ListedMs:
+		if h.GetReport().GetCatalogue().GetImports()[tenant] > c.ListedMs {
 			return ErrMissedImport
+		}
+	}
+	if node := MemberWithOtherBucket(bucketID, members, markers); node != "" {
+		return fmt.Errorf("this node's catalogue describes a different bucket than %s uploads to", node)
+	}
+	return nil
+}
+
+// MemberWithOtherBucket returns a member whose heartbeat names a different bucket than the one with the given ID and
+// markers, or "".
+func MemberWithOtherBucket(bucketID string, members []*clusterpb.Health, markers []string) string {
+	for _, h := range members {
+		switch r := h.GetReport(); {
 		case slices.Contains(markers, r.GetBucketId()) && !health.HeardWithin(h, health.ContactTimeout(h)):
 			// A member that is down cannot adopt an older marker.
 		case bucketID != "" && r.GetBucketId() != "" && r.GetBucketId() != bucketID:
-			return fmt.Errorf("this node's catalogue describes a different bucket than %s uploads to", r.GetNode())
+			return r.GetNode()
 		}
 	}
-	return nil
+	return ""
 }
 
 // encode returns the header and each block as a line of JSON, compressed with gzip.
