@@ -65,6 +65,17 @@ func exportTenant(c *cli.Context, std stdio, id, dir string) error {
 	if err != nil {
 		return exportFailure(err)
 	}
+	err = printExport(c, std, id, dir, got)
+	if got.NewLosses == 0 {
+		return err
+	}
+	return &failure{
+		Code: exitFailed, Text: fmt.Sprintf("the export has finished, but %s has lost %s", dir, display.Plural(got.NewLosses, "block")),
+		Next: "if you have a copy of a lost block, put it back and repeat the command; later runs only warn of this loss",
+	}
+}
+
+func printExport(c *cli.Context, std stdio, id, dir string, got export.Result) error {
 	for _, s := range got.Skipped {
 		warn(c, fmt.Sprintf("skipped: the samples from %s to %s may be incomplete: %s", s.Start.Format(time.RFC3339), s.End.Format(time.RFC3339), s.Reason))
 	}

@@ -53,6 +53,8 @@ type Result struct {
 	WrittenBlocks int       `json:"written_blocks"`
 	Skipped       []Skipped `json:"skipped"`
 	Lost          []Loss    `json:"lost"`
+	// NewLosses is the number of entries in Lost that no earlier run has returned.
+	NewLosses int `json:"new_losses"`
 }
 
 type exporter struct {
@@ -105,7 +107,11 @@ func Run(ctx context.Context, o Options) (Result, error) {
 	out.EarlierBlocks = earlier
 	out.WrittenBlocks = x.written
 	out.Lost = x.reportLosses(ctx)
-	return out, cmp.Or(ctx.Err(), p.save())
+	out.NewLosses = p.countNewLosses(out.Lost)
+	if ctx.Err() != nil { // the next run reports the losses
+		return Result{}, ctx.Err()
+	}
+	return out, p.save()
 }
 
 // prepare finds out what the node supports, and where the samples end.

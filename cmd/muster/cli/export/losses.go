@@ -37,6 +37,8 @@ type lostBlock struct {
 	Missing uint64 `json:"missing"`
 	// Reported is true if a run has reported the loss with a Missing of 0. Later runs cannot find out more.
 	Reported bool `json:"reported,omitzero"`
+	// Counted is true if a run has included the loss in Result.NewLosses.
+	Counted bool `json:"counted,omitzero"`
 }
 
 func (l lostBlock) of(p *part) Loss {
@@ -212,4 +214,17 @@ func (x *exporter) reportLosses(ctx context.Context) []Loss {
 		}
 	}
 	return all
+}
+
+// countNewLosses returns the number of the reported losses that no earlier run has counted, and marks them.
+func (p *progress) countNewLosses(reported []Loss) (count int) {
+	for _, one := range p.Parts {
+		for i, lost := range one.Lost {
+			if !lost.Counted && slices.ContainsFunc(reported, func(l Loss) bool { return l.Block == lost.Block }) {
+				one.Lost[i].Counted = true
+				count++
+			}
+		}
+	}
+	return count
 }
