@@ -169,7 +169,7 @@ func (n *Node) operatorRoutes(senders *reports.Senders) http.Handler {
 		n.prom.Admit(w, r, "", n.usage.ServeOperator)
 	})))
 	mux.HandleFunc("/debug/pprof/", pprof.Index)
-	mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
+	mux.HandleFunc("/debug/pprof/cmdline", serveProgramName)
 	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
 	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
 	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
