@@ -19,30 +19,33 @@ type configuredBucket struct {
 	secrets   redact.Secrets
 }
 
+// clean prepares a provider's error for users.
+func (b configuredBucket) clean(err error) error { return b.secrets.Error(withAzureCodeFirst(err)) }
+
 func (b configuredBucket) Upload(ctx context.Context, name string, r io.Reader, opts ...objstore.ObjectUploadOption) error {
-	return b.secrets.Error(b.Bucket.Upload(ctx, name, r, opts...))
+	return b.clean(b.Bucket.Upload(ctx, name, r, opts...))
 }
 
 func (b configuredBucket) Delete(ctx context.Context, name string) error {
-	return b.secrets.Error(b.Bucket.Delete(ctx, name))
+	return b.clean(b.Bucket.Delete(ctx, name))
 }
 
 func (b configuredBucket) Iter(ctx context.Context, dir string, f func(string) error, opts ...objstore.IterOption) error {
-	return b.secrets.Error(b.Bucket.Iter(ctx, dir, f, opts...))
+	return b.clean(b.Bucket.Iter(ctx, dir, f, opts...))
 }
 
 func (b configuredBucket) IterWithAttributes(ctx context.Context, dir string, f func(objstore.IterObjectAttributes) error, opts ...objstore.IterOption) error {
-	return b.secrets.Error(b.Bucket.IterWithAttributes(ctx, dir, f, opts...))
+	return b.clean(b.Bucket.IterWithAttributes(ctx, dir, f, opts...))
 }
 
 func (b configuredBucket) Exists(ctx context.Context, name string) (bool, error) {
 	found, err := b.Bucket.Exists(ctx, name)
-	return found, b.secrets.Error(err)
+	return found, b.clean(err)
 }
 
 func (b configuredBucket) Attributes(ctx context.Context, name string) (objstore.ObjectAttributes, error) {
 	attrs, err := b.Bucket.Attributes(ctx, name)
-	return attrs, b.secrets.Error(err)
+	return attrs, b.clean(err)
 }
 
 func (b configuredBucket) Get(ctx context.Context, name string) (io.ReadCloser, error) {
@@ -53,7 +56,7 @@ func (b configuredBucket) GetRange(ctx context.Context, name string, off, length
 	return b.redactBody(b.Bucket.GetRange(ctx, name, off, length))
 }
 
-func (b configuredBucket) Close() error { return b.secrets.Error(b.Bucket.Close()) }
+func (b configuredBucket) Close() error { return b.clean(b.Bucket.Close()) }
 
 func (b configuredBucket) IsObjNotFoundErr(err error) bool {
 	return b.Bucket.IsObjNotFoundErr(redact.Original(err))
@@ -65,15 +68,15 @@ func (b configuredBucket) IsAccessDeniedErr(err error) bool {
 
 func (b configuredBucket) redactBody(body io.ReadCloser, err error) (io.ReadCloser, error) {
 	if err != nil {
-		return nil, b.secrets.Error(err)
+		return nil, b.clean(err)
 	}
-	return redactedBody{body, b.secrets}, nil
+	return redactedBody{body, b.clean}, nil
 }
 
 // redactedBody is the content of an object. Providers send further requests while it is read.
 type redactedBody struct {
-	body    io.ReadCloser
-	secrets redact.Secrets
+	body  io.ReadCloser
+	clean func(error) error
 }
 
 func (r redactedBody) Read(p []byte) (int, error) {
@@ -81,7 +84,7 @@ func (r redactedBody) Read(p []byte) (int, error) {
 	if err == io.EOF { // callers compare it with ==
 		return n, err
 	}
-	return n, r.secrets.Error(err)
+	return n, r.clean(err)
 }
 
-func (r redactedBody) Close() error { return r.secrets.Error(r.body.Close()) }
+func (r redactedBody) Close() error { return r.clean(r.body.Close()) }

@@ -1,6 +1,7 @@
 package bucket
 
 import (
+	"fmt"
 	"regexp"
 )
 
@@ -20,6 +21,19 @@ var objectName = regexp.MustCompile(`[^\s<>"]+/[^\s<>"]+`)
 
 func matches(kind *regexp.Regexp, err error) bool {
 	return err != nil && kind.MatchString(objectName.ReplaceAllString(err.Error(), ""))
+}
+
+var azureCode = regexp.MustCompile(`\nERROR CODE: (\w+)\n`)
+
+// withAzureCodeFirst begins an error of Azure's client with its code, which the status would otherwise cut off.
+func withAzureCodeFirst(err error) error {
+	if err == nil {
+		return nil
+	}
+	if m := azureCode.FindStringSubmatch(err.Error()); m != nil {
+		return fmt.Errorf("%s: %w", m[1], err)
+	}
+	return err
 }
 
 // IsArchived reports whether a read has failed because the object is in an archive class.

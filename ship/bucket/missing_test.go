@@ -21,7 +21,7 @@ func TestAMissingAzureContainerIsCreatedOnlyOnRequest(t *testing.T) {
 	}
 	b := openAzure(t, "", serve)
 	for call, err := range errorsOfAllCalls(t, b) {
-		require.ErrorContains(t, err, "ContainerNotFound", call)
+		require.Regexp(t, "^ContainerNotFound: ", err, call)
 		require.False(t, b.IsObjNotFoundErr(err), call)
 	}
 	require.False(t, created.Load())
