@@ -39,10 +39,8 @@ func (e *engine) newCompactor(ctx context.Context, r prometheus.Registerer, l *s
 }
 
 func (c throttledCompactor) Write(dest string, b promtsdb.BlockReader, mint, maxt int64, base *promtsdb.BlockMeta) ([]ulid.ULID, error) {
-	if v := c.engine.eviction.Load(); v != nil {
-		v.written.Store(false)
-		defer v.written.Store(true)
-	}
+	c.engine.blockWritten.Store(false)
+	defer c.engine.blockWritten.Store(true)
 	if head, ok := b.(*promtsdb.RangeHead); ok {
 		b = orderedHead{head, &c.engine.reads.order}
 	}

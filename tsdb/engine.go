@@ -73,7 +73,7 @@ type engine struct {
 	endTurn  func()      // releases the node-wide semaphore for writing blocks; nil before the first compaction
 
 	deletedEvictions deletedEvictions
-	eviction         atomic.Pointer[eviction] // nil unless series are being evicted
+	blockWritten     atomic.Bool // whether the TSDB has written a block, and has not started another
 
 	archive   *archive // older blocks, which are hidden from the TSDB
 	archiving bool     // whether the next block reload archives old blocks
@@ -175,7 +175,7 @@ func (e *engine) openDB(windowed bool) error {
 	e.reads.openBlock = e.openBlock
 	o.MaxExemplars = e.exemplars.size
 	e.counter = newSeriesCounter(e.cfg, e.key.Tenant)
-	o.SeriesLifecycleCallback = evictionCallback{stoppedCounter{e.counter, e.loss.done}, e}
+	o.SeriesLifecycleCallback = stoppedCounter{e.counter, e.loss.done}
 	e.ooo.window = minOOOWindow
 	if windowed {
 		o.OutOfOrderTimeWindow = e.ooo.window
@@ -195,7 +195,7 @@ func (e *engine) openDB(windowed bool) error {
 
 // restoreMinValidTime restores the WAL's truncation time in an empty head. Otherwise the first sample would
 // set the head's minimum time, however old the sample is, and after the next compaction the TSDB
-// (v0.316.0) would accept in-order samples that the next replay ignores. A block compacted from the
+// (v0.317.0) would accept in-order samples that the next replay ignores. A block compacted from the
 // head prevents that, but the block may be damaged, or the head may have had nothing to write.
 func (e *engine) restoreMinValidTime() error {
 	head := e.db.Head()

@@ -19,7 +19,7 @@ import (
 type Evicted struct {
 	// Found is the number of head series whose slots have moved to another node.
 	Found int
-	// Series is the number of moved series that were dropped from the head. The rest have exemplars or
+	// Series is the number of moved series that were dropped from the head. The rest
 	// received a sample during the eviction, and stay until the next regular compaction.
 	Series int
 }
@@ -76,8 +76,8 @@ func (d *DB) EvictMoved(ctx context.Context, key Key, threshold int, moved func(
 //  5. Logging their tombstones: series without a tombstone return to the head. They are
 //     written to a second block later, which is harmless.
 //
-// The TSDB (v0.316.0) drops a series only if it has received no sample since step 3 started and has
-// no out-of-order samples. The type eviction has the rules for concurrent appends.
+// The TSDB (v0.317.0) drops a series only if it has received no sample since step 3 started and has
+// no out-of-order samples. It does not create a dropped series again until the tombstone is logged.
 func (e *engine) evictMoved(ctx context.Context, threshold int, moved func(hash uint64) bool) (Evicted, error) {
 	// Check the number of head series first, because searching for moved series has to read all of
 	// them.
@@ -186,33 +186,23 @@ const (
 )
 
 // compactSelected makes the TSDB write the selected series to blocks and drop them. Between these
-// steps, the TSDB (v0.316.0) waits until no head query is open. It polls twice per second and does
+// steps, the TSDB (v0.317.0) waits until no head query is open. It polls twice per second and does
 // not block new queries, so with busy dashboards it would wait forever and prevent all head
 // compactions. New queries are therefore paused, initially for one second, and then admitted for an
 // equally long time. TestAnEvictionEndsWhileQueriesRun covers this.
 func (e *engine) compactSelected(sel selection) error {
-	ctx := context.Background()
-	v, end := e.beginEviction(ctx)
-	defer end()
-	refs, err := v.add(ctx, e, sel)
-	if err != nil {
-		return err
-	}
+	e.blockWritten.Store(false)
 	done := make(chan error, 1)
 	go func() {
-		done <- e.compact(ctx, func() error {
-			v.err = e.db.CompactSelectedSeries(refs)
-			close(v.logged)
-			return v.err
-		})
+		done <- e.compact(context.Background(), func() error { return e.db.CompactSelectedSeries(sel.refs) })
 	}()
 	for span := firstQueryPause; ; span = min(2*span, longestQueryPause) {
 		for waiting := false; !waiting; {
-			before := v.written.Load()
+			before := e.blockWritten.Load()
 			if err, ended := waitFor(done, evictionGrace); ended {
 				return err
 			}
-			waiting = before && v.written.Load()
+			waiting = before && e.blockWritten.Load()
 		}
 		pause := make(chan struct{})
 		e.queryPause.Store(&pause)

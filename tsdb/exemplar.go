@@ -67,9 +67,6 @@ func (e *engine) appendExemplars(ctx context.Context, share ExemplarShare, out [
 	if err := e.commit(p.app); err != nil {
 		return err
 	}
-	if err := p.refuseDropped(ctx); err != nil {
-		return err
-	}
 	window := e.ooo.width()
 	for _, g := range p.sent {
 		var fresh bool
@@ -96,9 +93,8 @@ type exemplarPass struct {
 // sentExemplar is an exemplar together with its position in the share.
 type sentExemplar struct {
 	exemplar.Exemplar
-	of     labels.Labels // the series labels
-	series uint64        // their hash
-	i      int           // index in the share
+	series uint64 // hash of the series labels
+	i      int    // index in the share
 }
 
 // series appends the exemplars of the share's current series.
@@ -116,7 +112,7 @@ func (p *exemplarPass) series(share ExemplarShare) {
 	if ref == 0 && p.refs != nil {
 		ref, _ = p.refs.GetRef(ls, ls.Hash())
 	}
-	if ref == 0 || p.refs == nil || p.sink == nil {
+	if ref == 0 || p.sink == nil {
 		p.setOutcome(list, SeriesLimit)
 		return
 	}
@@ -124,10 +120,6 @@ func (p *exemplarPass) series(share ExemplarShare) {
 	all := make([]exemplar.Exemplar, len(list))
 	for k := range list {
 		all[k] = list[k].Exemplar
-	}
-	hash := ls.Hash()
-	if v := p.engine.eviction.Load(); v != nil {
-		v.pin(hash)
 	}
 	_, err := p.sink.AppendExemplars(ref, ls, all)
 	if errors.Is(err, storage.ErrNotFound) {
@@ -147,47 +139,13 @@ func (p *exemplarPass) series(share ExemplarShare) {
 			}
 		}
 	}
+	hash := ls.Hash()
 	for _, g := range list {
 		if p.out[g.i] != BadLabels {
-			g.of = ls
 			g.series = hash
 			p.sent = append(p.sent, g)
 		}
 	}
-}
-
-// refuseDropped refuses the exemplars that the commit has silently dropped, because a head compaction had removed
-// their series. The series may also have left just after the commit, so the exemplar buffer decides.
-func (p *exemplarPass) refuseDropped(ctx context.Context) error {
-	doubtful := map[exemplarID][]int{}
-	mint, maxt := int64(math.MaxInt64), int64(math.MinInt64)
-	for _, g := range p.sent {
-		if ref, _ := p.refs.GetRef(g.of, g.series); ref == 0 && p.out[g.i] == Stored {
-			id := orderOf(g.Exemplar).id(g.series)
-			doubtful[id] = append(doubtful[id], g.i)
-			mint = min(mint, g.Ts)
-			maxt = max(maxt, g.Ts)
-		}
-	}
-	if len(doubtful) == 0 {
-		return nil
-	}
-	found, err := p.engine.selectExemplars(ctx, mint, maxt, []*labels.Matcher{everySeries})
-	if err != nil {
-		return err
-	}
-	for _, series := range found {
-		for _, held := range series.Exemplars {
-			delete(doubtful, orderOf(held).id(series.SeriesLabels.Hash()))
-		}
-	}
-	for _, dropped := range doubtful {
-		for _, i := range dropped {
-			p.out[i] = SeriesLimit
-		}
-	}
-	p.sent = slices.DeleteFunc(p.sent, func(g sentExemplar) bool { return p.out[g.i] == SeriesLimit })
-	return nil
 }
 
 // collect returns copies of the current series' exemplars. Exemplars with invalid labels are marked
@@ -211,7 +169,12 @@ func (p *exemplarPass) collect(share ExemplarShare) (list []sentExemplar) {
 				continue
 			}
 		}
-		list = append(list, sentExemplar{Exemplar: exemplar.Exemplar{Labels: ls, Value: v, Ts: t, HasTs: true}, i: p.i})
+		one := exemplar.Exemplar{Labels: ls, Value: v, Ts: t, HasTs: true}
+		if math.IsNaN(v) && p.engine.exemplars.taken.has(share.Hash(), orderOf(one)) { // the TSDB would store it again
+			p.out[p.i] = Stored
+		} else {
+			list = append(list, sentExemplar{Exemplar: one, i: p.i})
+		}
 		p.i++
 	}
 	return list

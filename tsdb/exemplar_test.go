@@ -171,7 +171,7 @@ func (x endingShare) Next() bool {
 	return more
 }
 
-func TestAnExemplarIsRefusedIfItsSeriesLeavesTheHeadBeforeTheCommit(t *testing.T) {
+func TestAnExemplarIsStoredIfTheHeadIsTruncatedBeforeTheCommit(t *testing.T) {
 	db := openDB(t)
 	at := start.UnixMilli()
 	m, n := metric("m"), metric("n")
@@ -184,15 +184,15 @@ func TestAnExemplarIsRefusedIfItsSeriesLeavesTheHeadBeforeTheCommit(t *testing.T
 	}
 	out := make([]Outcome, 3)
 	require.NoError(t, db.AppendExemplars(t.Context(), acme, share, out))
-	expectExemplars(t, db, "m", fmt.Sprintf("a@%d=1", at))
-	expect(t, out, Stored, SeriesLimit, Stored)
+	expectExemplars(t, db, "m", fmt.Sprintf("a@%d=1 b@%d=2", at, at+1))
+	expect(t, out, Stored, Stored, Stored)
 
 	mustStore(t, db, series{m, []sample{{at + 11, 1}}})
 	expect(t, mark(t, db, exemplarsOf(m, trace("b", at+1, 2))), Stored)
 	expectExemplars(t, db, "m", fmt.Sprintf("a@%d=1 b@%d=2", at, at+1))
 }
 
-func TestAStoredExemplarIsNotRefusedWhenItsSeriesLeavesTheHead(t *testing.T) {
+func TestAStoredExemplarIsNotRefusedWhenTheHeadIsTruncated(t *testing.T) {
 	for _, value := range []float64{1, math.Inf(1), math.NaN()} {
 		t.Run(fmt.Sprint(value), func(t *testing.T) {
 			db := openDB(t)
@@ -207,7 +207,6 @@ func TestAStoredExemplarIsNotRefusedWhenItsSeriesLeavesTheHead(t *testing.T) {
 			}
 			out := make([]Outcome, 1)
 			require.NoError(t, db.AppendExemplars(t.Context(), acme, retry, out))
-			require.EqualValues(t, 1, head.NumSeries())
 			expectExemplars(t, db, "m", fmt.Sprintf("a@%d=%v", at, value))
 			expect(t, out, Stored)
 		})
@@ -349,8 +348,8 @@ func TestSeriesWithExemplarsAreCutAndEvicted(t *testing.T) {
 		require.NoError(t, err)
 		return len(blocks)
 	}
-	if got := count(); got != 0 {
-		t.Fatalf("%d blocks, although a series with exemplars stays in the head", got)
+	if got := count(); got != 1 {
+		t.Fatalf("%d blocks after three evictions of one series", got)
 	}
 	expectHeld(t, db, `{__name__="m"}`, sample{at, 1}, sample{at + 1000, 2})
 	expectExemplars(t, db, "m", fmt.Sprintf("a@%d=1", at+1000))
@@ -359,7 +358,7 @@ func TestSeriesWithExemplarsAreCutAndEvicted(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got := count(); got != 1 {
+	if got := count(); got != 2 {
 		t.Fatalf("%d blocks after all was cut", got)
 	}
 	expectHeld(t, db, `{__name__="m"}`, sample{at, 1}, sample{at + 1000, 2})

@@ -39,6 +39,11 @@ func (o exemplarOrder) id(series uint64) exemplarID {
 
 func newTakenExemplars() takenExemplars { return takenExemplars{seed: maphash.MakeSeed()} }
 
+// has reports whether an exemplar was stored before.
+func (x *takenExemplars) has(series uint64, e exemplarOrder) bool {
+	return x.known.has(maphash.Comparable(x.seed, e.id(series)))
+}
+
 // take returns the outcome of an exemplar: Stored if it is stored now or was stored before,
 // and Conflict otherwise. The accepted argument tells whether the TSDB accepted the exemplar before
 // the commit. The window argument limits how far, in milliseconds, an exemplar may lag behind the

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"runtime"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -20,12 +19,8 @@ import (
 // The tenant is then reopened from its WAL.
 var ErrGivenUp = errors.New("the tenant is being reopened after a failed write")
 
-// msgChunkFileDeleted is the prefix of the TSDB's panic message when its newest head chunk file was
-// deleted. TestDeletedHeadChunksDoNotStopTheProcess verifies the text against the TSDB.
-const msgChunkFileDeleted = "expected newly cut file to have sequence"
-
 // recoverWrite runs f, in which the TSDB may write chunks, and converts a panic caused by a failed
-// write into an error. The TSDB (v0.316.0) panics because it already counts the chunk as written.
+// write into an error. The TSDB (v0.317.0) panics because it already counts the chunk as written.
 // checkDisk detects most causes in advance, but a disk can fail after the check.
 //
 // After such a panic, the engine may hold its locks forever and its chunk file is incomplete. The
@@ -40,7 +35,7 @@ func (e *engine) recoverWrite(f func() error) (err error) {
 		cause, ok := p.(error)
 		var runtimeErr runtime.Error
 		var errno syscall.Errno
-		if !ok || errors.As(cause, &runtimeErr) || !errors.As(cause, &errno) && !strings.HasPrefix(cause.Error(), msgChunkFileDeleted) {
+		if !ok || errors.As(cause, &runtimeErr) || !errors.As(cause, &errno) {
 			panic(p)
 		}
 		e.giveUp(cause) // detach the engine from the tenant before waking its waiters

@@ -17,17 +17,14 @@ import (
 // doubles the time to open the tenant. closed is true if the previous engine was closed cleanly,
 // and logged is true if the WBL has samples.
 //
-// The TSDB (v0.316.0) identifies a chunk by file number and offset. It can confuse two chunks in
+// The TSDB (v0.317.0) identifies a chunk by file number and offset. It can misread the files in
 // three ways:
 //
 //   - A marker in the WBL names the chunk that holds the preceding samples. A crash loses chunks
 //     that were not yet flushed. The next process writes other chunks at the same offsets, and the
 //     process after that skips the samples in the WBL.
-//   - The TSDB remembers the chunk reference up to which out-of-order samples are in blocks. If the
-//     WBL is empty, that covers all out-of-order chunks in the files. If the next compaction
-//     removes all files, because none was created since the TSDB was opened, file numbers restart
-//     at 1, and the TSDB drops the out-of-order samples in the new files as if they were in a
-//     block. If the WBL has samples, the compaction first creates a file for them.
+//   - The files keep out-of-order chunks that a compaction has written to a block and removed from the WBL. The
+//     next process loads them again (see mayReviveLateSamples).
 //   - The files keep out-of-order chunks of series that checkpointAll has removed from the WAL. The next
 //     process may reuse their references, and the process after that adds the chunks to the new series.
 func dropOldChunks(dir string, closed, logged bool) error {

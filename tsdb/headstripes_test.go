@@ -35,7 +35,7 @@ func TestPrometheusSeriesIndex(t *testing.T) {
 		return all
 	}
 	index, _ := reflect.TypeFor[promtsdb.Head]().FieldByName("series")
-	require.Equal(t, []string{"size", "series", "hashes", "locks", "mmapReady", "seriesLifecycleCallback"}, names(index.Type.Elem()))
+	require.Equal(t, []string{"size", "series", "hashes", "locks", "mmapReady", "seriesLifecycleCallback", "pendingTombstones"}, names(index.Type.Elem()))
 	require.Equal(t, []string{"unique", "conflicts"}, names(index.Type.Elem().Field(2).Type.Elem()))
 }
 

@@ -367,7 +367,7 @@ func TestDeletedHeadChunksDoNotStopTheProcess(t *testing.T) {
 	d.remove(t, "chunks_head/0*", -1)
 	d.write(t, db, 400, 0)
 	db.mapAll()
-	require.Len(t, db.ClosedTenants(), 1)
+	require.Empty(t, db.ClosedTenants())
 	closeDB(t, db)
 	require.Zero(t, d.requireLossesInGaps(t, reopenDB(t, d.config())))
 }

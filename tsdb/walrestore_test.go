@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
 )
 
@@ -31,7 +30,7 @@ func TestTheCheckOfAnOldWALGivesNoSamplesToAnotherSeries(t *testing.T) {
 	at += 2 * 7_200_000
 	mustPut(t, b.db, floatsOf("new", sample{at, 1}))
 	b.dropped.Store(new(func() { mustPut(t, b.db, floatsOf("new", sample{at + 2, 1})) }))
-	require.NoError(t, engineOf(t, b.db).db.CompactSelectedSeries([]storage.SeriesRef{2}))
+	b.evictRefUnguarded(2)
 	expectHeld(t, b.db, `{__name__="new"}`, sample{at, 1}, sample{at + 2, 1})
 	b.restart(true)
 	expectHeld(t, b.db, `{__name__="new"}`, sample{at, 1}, sample{at + 2, 1})

@@ -4,7 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
 )
 
@@ -16,7 +15,7 @@ func TestRestoredSamplesDoNotMakeOtherSkippedSamplesTooOld(t *testing.T) {
 	b.dropped.Store(new(func() { b.write(2000) }))
 	b.evictUnguarded()
 	b.dropped.Store(new(func() { mustPut(t, b.db, floatsOf("n", sample{at + 2000, 1})) }))
-	require.NoError(t, engineOf(t, b.db).db.CompactSelectedSeries([]storage.SeriesRef{2}))
+	b.evictRefUnguarded(2)
 	b.write(-1000) // with a WBL, the opening after a crash discards the head chunk files and their times
 	mustPut(t, b.db, floatsOf("n", sample{at - 1000, 1}))
 	const interval = 15 * time.Second
