@@ -17,9 +17,8 @@ type appender struct {
 	batch  *wire.Batch
 	points *Points
 	scopes *scopeCheck // nil if there is nothing to check
-	zeros  zeroThresholds
-	family string // metric family of the previous sample
-	tenant string // value of the split label in the previous sample
+	family string      // metric family of the previous sample
+	tenant string      // value of the split label in the previous sample
 	err    error
 }
 
@@ -34,7 +33,7 @@ func (a *appender) Append(_ storage.SeriesRef, ls labels.Labels, start, t int64,
 	native := h != nil || fh != nil
 	point := a.points.point(ls, native, &o)
 	if h != nil {
-		a.zeros.restore(h)
+		fillZeroThreshold(h)
 	}
 	refused := a.batch.Refused.Total()
 	if native {

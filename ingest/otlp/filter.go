@@ -29,7 +29,6 @@ type filter struct {
 	labels otlptranslator.LabelNamer
 	err    error // set if the request exceeds a limit
 
-	zeros         zeroThresholds
 	collisions    collisionCheck
 	promoteScopes bool
 }
@@ -141,7 +140,6 @@ func (s *filter) metric(m pmetric.Metric, every wire.Reason, ok bool) int {
 			s.exemplars(p.Exemplars())
 			return drop(p, 1)
 		})
-		s.zeros.record(points)
 		return points.Len()
 	case pmetric.MetricTypeSummary:
 		points := m.Summary().DataPoints()

@@ -49,7 +49,6 @@ func Lay(ctx context.Context, body []byte, isJSON bool, promoted Promoted, lim w
 		return nil, nil, err
 	}
 	p.Unpromoted, p.Overridden = f.collisions.unpromoted, f.collisions.overridden
-	a.zeros = f.zeros
 	conversion := settings
 	conversion.PromoteScopeMetadata = promoted.Scopes
 	if !promoted.Scopes {

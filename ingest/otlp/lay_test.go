@@ -37,6 +37,9 @@ func (o *oracle) Append(_ storage.SeriesRef, ls labels.Labels, _, t int64, v flo
 	if len(o.families) == 0 || o.families[len(o.families)-1] != family {
 		o.families = append(o.families, family)
 	}
+	if h != nil && h.ZeroThreshold == 0 {
+		h.ZeroThreshold = 1e-128 // muster keeps the default of Prometheus 3.16
+	}
 	if h == nil && fh == nil {
 		o.samples = append(o.samples, line(ls, t, v))
 	} else {

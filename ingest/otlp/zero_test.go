@@ -11,7 +11,7 @@ import (
 )
 
 func TestTheZeroThresholdIsKept(t *testing.T) {
-	const converters = 1e-128
+	const usual = 1e-128
 	md, ms := scopeOf("service.name", "shop")
 	exponentialOf(ms, "unset", 3)
 	exponentialOf(ms, "refused", -20).SetZeroThreshold(0.75)
@@ -26,8 +26,8 @@ func TestTheZeroThresholdIsKept(t *testing.T) {
 	other := md.ResourceMetrics().AppendEmpty().ScopeMetrics().AppendEmpty().Metrics()
 	exponentialOf(other, "fine", 20).SetZeroThreshold(0.001)
 	want := map[string]float64{
-		"unset_seconds": converters, "half_seconds": 0.5, "negative_seconds": converters, "nan_seconds": converters,
-		"infinite_seconds": converters, "fine_seconds": 0.001,
+		"unset_seconds": usual, "half_seconds": 0.5, "negative_seconds": usual, "nan_seconds": usual,
+		"infinite_seconds": usual, "fine_seconds": 0.001,
 	}
 	for _, isJSON := range []bool{false, true} {
 		l, err := lay(t, encoded(t, md, isJSON), isJSON, testLimits)
