@@ -22,7 +22,7 @@ func metricOf(s promql.Sample) *dto.Metric {
 	case s.H == nil:
 		m.Untyped = &dto.Untyped{Value: new(s.F)}
 	case s.H.UsesCustomBuckets():
-		m.Histogram = &dto.Histogram{SampleCountFloat: &s.H.Count, SampleSum: &s.H.Sum, Bucket: cumulativeBuckets(s.H)}
+		m.Histogram = classicOf(s.H)
 	default:
 		m.Histogram = &dto.Histogram{
 			SampleCountFloat: &s.H.Count, SampleSum: &s.H.Sum, Schema: &s.H.Schema,
@@ -41,20 +41,23 @@ func spansOf(spans []histogram.Span) (all []*dto.BucketSpan) {
 	return all
 }
 
-// cumulativeBuckets returns a classic bucket for each custom bound. The count implies the bucket +Inf.
-func cumulativeBuckets(h *histogram.FloatHistogram) []*dto.Bucket {
-	counts := make([]float64, len(h.CustomValues))
+// classicOf returns a classic bucket for each custom bound. The count implies the bucket +Inf, so it is raised to the
+// sum of the buckets if rounding has left it below. A scraper would refuse a negative bucket.
+func classicOf(h *histogram.FloatHistogram) *dto.Histogram {
+	counts := make([]float64, len(h.CustomValues)+1)
 	for it := h.PositiveBucketIterator(); it.Next(); {
 		if b := it.At(); int(b.Index) < len(counts) {
 			counts[b.Index] = b.Count
 		}
 	}
-	buckets := make([]*dto.Bucket, len(counts))
-	for i := range counts {
-		if i > 0 {
-			counts[i] += counts[i-1]
-		}
+	buckets := make([]*dto.Bucket, len(h.CustomValues))
+	for i := range buckets {
+		counts[i+1] += counts[i]
 		buckets[i] = &dto.Bucket{UpperBound: &h.CustomValues[i], CumulativeCountFloat: &counts[i]}
 	}
-	return buckets
+	count := h.Count
+	if sum := counts[len(buckets)]; sum > count {
+		count = sum
+	}
+	return &dto.Histogram{SampleCountFloat: &count, SampleSum: &h.Sum, Bucket: buckets}
 }
