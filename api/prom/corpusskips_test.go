@@ -15,8 +15,7 @@ const (
 
 var corpusSkips = map[string]corpusSkip{
 	// The parser refuses this syntax.
-	"fill-modifier.test":       {"promql-binop-fill-modifiers", []string{wholeFile}},
-	"unquoted_utf8_names.test": {"promql-unquoted-utf8-names", []string{wholeFile}},
+	"fill-modifier.test": {"promql-binop-fill-modifiers", []string{wholeFile}},
 	// The TSDB does not store start timestamps.
 	"start_timestamps.test": {"use-start-timestamps", []string{wholeFile}},
 	// Without the flag, rate() removes the metric name at once.

@@ -82,7 +82,7 @@ func addExpression(p *budget.Patterns, text string) error {
 }
 
 // binaryWords is the set of binary operators that are written as keywords.
-var binaryWords = map[string]bool{"and": true, "or": true, "unless": true, "atan2": true}
+var binaryWords = map[string]bool{"and": true, "or": true, "unless": true, "atan2": true, "bitand": true, "bitor": true, "bitxor": true}
 
 // wordAt returns the identifier, number or keyword at the start of text.
 func wordAt(text string) string {

@@ -34,6 +34,7 @@ func TestExpressions(t *testing.T) {
 		"signs":     strings.Repeat("-", 2000) + "a",
 		"sums":      strings.Repeat("a+", 2000) + "a",
 		"words":     strings.Repeat("a oR ", 2000) + "a",
+		"bits":      strings.Repeat("a bitand a bitor a bitxor ", 400) + "a",
 		"long":      `a{b="` + strings.Repeat("c", budget.MaxExpression) + `"}`,
 		"long code": "sum by (" + strings.Repeat("abcdefgh,", 10_000) + "a) (b)",
 	} {

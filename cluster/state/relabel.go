@@ -72,9 +72,15 @@ func compileRule(r *clusterpb.RelabelRule) (c *relabel.Config, field string, err
 			return nil, "regex", fmt.Errorf("regex %s: %w", Quote(r.GetRegex()), err)
 		}
 	}
+	// Prometheus restricts the values of __type__ since v0.317.0. Here it is an ordinary label, and stored rules must stay valid.
+	target := conf.TargetLabel
+	if target == model.MetricTypeLabel {
+		conf.TargetLabel = "type"
+	}
 	if err := conf.Validate(model.UTF8Validation); err != nil {
 		return nil, "", err
 	}
+	conf.TargetLabel = target
 	return &conf, "", nil
 }
 
