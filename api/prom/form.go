@@ -38,6 +38,11 @@ func readForm(w http.ResponseWriter, r *http.Request, account *budget.Account) e
 	if r.MultipartForm != nil && len(r.MultipartForm.File) > 0 {
 		return apiError{http.StatusUnsupportedMediaType, "bad_data", errors.New("the body contains files: send the parameters as fields")}
 	}
+	for param := range r.Form {
+		if err := refuseFilter(param); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 

@@ -1,6 +1,10 @@
 package server
 
-import "net/http"
+import (
+	"net/http"
+
+	"github.com/muster-metrics/muster/api/prom"
+)
 
 // router is an http.ServeMux that remembers its patterns.
 type router struct {
@@ -8,8 +12,13 @@ type router struct {
 	patterns []string
 }
 
-// Handle registers a handler.
+// Handle registers a handler behind the refusal of label filters.
 func (r *router) Handle(pattern string, h http.Handler) {
+	r.HandleWrite(pattern, prom.RefuseFilters(h))
+}
+
+// HandleWrite registers a handler for senders, which get no data that a filter could restrict.
+func (r *router) HandleWrite(pattern string, h http.Handler) {
 	r.patterns = append(r.patterns, pattern)
 	r.ServeMux.Handle(pattern, h)
 }

@@ -31,13 +31,13 @@ func (n *Node) writeRoutes(senders *reports.Senders) http.Handler {
 	mux := &n.writeRouter
 	write := n.tenancy.Write(n.ingest.ServeWrite)
 	for _, path := range []string{"/api/v1/receive", "/api/v1/write", "/api/v1/push"} {
-		mux.Handle("POST "+path, write)
-		mux.HandleFunc("GET "+path, n.serveVectorCheck)
+		mux.HandleWrite("POST "+path, write)
+		mux.HandleWrite("GET "+path, http.HandlerFunc(n.serveVectorCheck))
 	}
-	mux.Handle("POST /api/v1/import/prometheus", n.tenancy.Write(n.ingest.ServeText))
+	mux.HandleWrite("POST /api/v1/import/prometheus", n.tenancy.Write(n.ingest.ServeText))
 	export := n.tenancy.WriteOTLP(n.ingest.ServeOTLP)
 	for _, path := range []string{"/api/v1/otlp/v1/metrics", "/api/v1/otlp"} {
-		mux.Handle("POST "+path, export)
+		mux.HandleWrite("POST "+path, export)
 	}
 	ask := n.tenancy.CORS(n.cfg.CORSOrigins, n.Ready.closeIfReadsRefused(compressed(n.tenancy.ReadOnly(n.prom.ServeTenant))))
 	for _, path := range prom.Paths() {
