@@ -352,7 +352,7 @@ muster_ingest_samples_acknowledged_total{tenant="team-a"} 9
 # HELP muster_ingest_samples_refused_total Samples that were refused permanently.
 # TYPE muster_ingest_samples_refused_total counter
 muster_ingest_samples_refused_total{reason="older than out_of_order_window",tenant="team-a"} 1
-# HELP http_requests_total Completed write requests.
+# HELP http_requests_total Completed write requests. A rate-limited request has the code 429, also if its sender got 503.
 # TYPE http_requests_total counter
 http_requests_total{code="400",handler="receive",method="post",tenant="team-a"} 1
 http_requests_total{code="503",handler="receive",method="post",tenant=""} 1

@@ -23,23 +23,21 @@ type bodyFormat struct {
 	victoria bool
 }
 
-// status returns the HTTP status to send after the samples of a request were processed. vmagent and
-// vmalert interpret 400 for a zstd body as a request for snappy: they resend the body and keep
-// using snappy. They get 409 instead, which makes them drop the request.
-func (m bodyFormat) status(status int) int {
-	if m.victoria && m.compression == admit.Zstandard && status == http.StatusBadRequest {
+// sentStatus replaces a status on which the sender would act wrongly, as the table in docs/write-api.md shows. The
+// result is nil if the request failed as a whole.
+func (m bodyFormat) sentStatus(status int, r *account.Result) int {
+	switch {
+	case status == http.StatusTooManyRequests && (m.protocol == remoteWrite1 || m.protocol == remoteWrite2):
+		return http.StatusServiceUnavailable // Prometheus drops samples after 429
+	case !m.victoria:
+		return status
+	case status == http.StatusBadRequest && r != nil && m.compression == admit.Zstandard: // vmagent would switch to snappy for good
 		return http.StatusConflict
-	}
-	return status
-}
-
-// final returns the HTTP status that is actually sent. It replaces 413 with 409 for vmagent, which
-// would otherwise retry an oversized request forever and block the rest of its queue.
-func (m bodyFormat) final(status int) int {
-	if m.victoria && status == http.StatusRequestEntityTooLarge {
+	case status == http.StatusRequestEntityTooLarge, status == http.StatusForbidden && r.OnlyMislabelled(): // vmagent would retry for ever
 		return http.StatusConflict
+	default:
+		return status
 	}
-	return status
 }
 
 // protocol identifies the format of a decompressed request body.

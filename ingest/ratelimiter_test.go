@@ -31,7 +31,7 @@ func TestTenantOverItsRateIsRefusedBeforeTheBodyIsRead(t *testing.T) {
 		at := clock.Now().UnixMilli()
 		n.mustPost(writetest.Samples(60, at, 1), 204) // ten more samples than the token bucket holds
 		r := n.postRaw([]byte("no snappy at all"))
-		if r.Code != http.StatusTooManyRequests || r.Header().Get("Retry-After") != "1" {
+		if r.Code != http.StatusServiceUnavailable || r.Header().Get("Retry-After") != "1" {
 			t.Fatalf("%d, Retry-After %q: %s", r.Code, r.Header().Get("Retry-After"), r.Body)
 		}
 		for _, want := range []string{"samples_per_second", "the limit is 100,", "about 6", "retry in 1 seconds"} {
@@ -45,7 +45,7 @@ func TestTenantOverItsRateIsRefusedBeforeTheBodyIsRead(t *testing.T) {
 		clock.Advance(101 * time.Millisecond)
 		n.mustPost(writetest.Samples(60, at+1, 2), 204)
 		clock.Advance(1)
-		n.mustPost(writetest.Samples(1000, at+2, 3), 429)
+		n.mustPost(writetest.Samples(1000, at+2, 3), 503)
 		clock.Advance(10 * time.Second)
 		n.mustPost(writetest.Samples(1000, at+3, 4), 204) // more samples than the burst size
 		if got := n.post(writetest.Samples(1, at+4, 5)).Header().Get("Retry-After"); got != "10" {
@@ -59,7 +59,7 @@ func TestChangedLimitAppliesAtOnce(t *testing.T) {
 		n, clock := bounded(t, limits.Values{SamplesPerSecond: 10, BurstSamples: 10})
 		at := clock.Now().UnixMilli()
 		n.mustPost(writetest.Samples(100, at, 1), 204)
-		n.mustPost(writetest.Samples(1, at+1, 1), 429)
+		n.mustPost(writetest.Samples(1, at+1, 1), 503)
 		free := view.Tenant{Incarnation: 1, Ring: 1, Routed: 1, FutureWindow: 10 * time.Minute}
 		v := *n.ing.fence.Latest()
 		v.Revision++
@@ -88,7 +88,7 @@ func TestNewSeriesAreChargedAfterwards(t *testing.T) {
 			return math.Abs(n.ing.Account.Activity(tenantID).NewSeries-300./10) < 1e-6
 		})
 		r := n.post(writetest.Samples(300, at+1, 2))
-		if r.Code != http.StatusTooManyRequests || r.Header().Get("Retry-After") != "20" || !strings.Contains(r.Body.String(), "new_series_per_second: the limit is 10,") {
+		if r.Code != http.StatusServiceUnavailable || r.Header().Get("Retry-After") != "20" || !strings.Contains(r.Body.String(), "new_series_per_second: the limit is 10,") {
 			t.Fatalf("%d, Retry-After %q: %s", r.Code, r.Header().Get("Retry-After"), r.Body)
 		}
 		clock.Advance(20*time.Second + time.Millisecond)

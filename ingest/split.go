@@ -2,6 +2,7 @@ package ingest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 
@@ -173,6 +174,9 @@ func (i *Ingester) splitResult(split *relabel.Split, parts []*tenantPart, b *bat
 			status := statusOf(p.Err)
 			i.reportFailure(p.Tenant, status)
 			all.Fail(account.Reason{Text: where + p.Err.Error(), Count: samples, Series: first}, status, retryAfterOf(p.Err))
+			if p != parts[0] && !account.Retryable(status) && !errors.Is(p.Err, ErrTenantSuspended) {
+				all.Mislabelled += samples
+			}
 			counts = append(counts, func() { i.Account.RefusedPart(home, samples, status, p.Err.Error()) })
 		}
 	}

@@ -28,6 +28,9 @@ type Ensurer interface {
 // reached, or automatic creation is disabled.
 var ErrTenantRefused = errors.New("tenant may not write")
 
+// ErrTenantSuspended is the ErrTenantRefused of a suspended tenant, whose samples can be stored once it is resumed.
+var ErrTenantSuspended = fmt.Errorf("%w", ErrTenantRefused)
+
 // ErrTenantName means that a name is not a valid tenant ID.
 var ErrTenantName = errors.New("invalid tenant ID")
 

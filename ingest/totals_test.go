@@ -45,7 +45,7 @@ func TestTotalsFollowTheAnswers(t *testing.T) {
 		n.storage.set(func(*promStorage) { outcome = peerpb.Outcome_STORED })
 		n.mustPost(writetest.Samples(110, at+3, 1), 204) // exhausts the rate limit
 		total(117, 1, 1, 4)
-		n.mustPost(writetest.Samples(5, at+4, 1), 429) // the body is not read, so the previous request's sample count is used as an estimate
+		n.mustPost(writetest.Samples(5, at+4, 1), 503) // the body is not read, so the previous request's sample count is used as an estimate
 		total(117, 1, 111, 5)
 	})
 }

@@ -35,7 +35,7 @@ func (i *Ingester) serve(w http.ResponseWriter, r *http.Request, tenant string, 
 	if concernsNode(err) || status == http.StatusServiceUnavailable && i.fence.Latest().IsCutOff() {
 		w.Header().Set("Connection", "close")
 	}
-	sent := m.final(status)
+	sent := m.sentStatus(status, q.Result)
 	m.protocol.setWrittenHeaders(w.Header(), sent, q.Result)
 	if m.otlp != nil {
 		m.otlp.respond(w, sent, text)
@@ -116,7 +116,7 @@ func (i *Ingester) receive(w http.ResponseWriter, r *http.Request, tenant string
 		m.otlp.recordWarnings(i.Account, q)
 		status, text = m.otlp.answer(out, status, text)
 	}
-	return m.status(status), text, nil
+	return status, text, nil
 }
 
 // maybeRepeated reports whether a request may be a retry, whose samples may be stored already.

@@ -107,7 +107,7 @@ func (o *Status) addLosses(healths []*clusterpb.Health) {
 		}
 		switch requests := state.Plural(int(l.count), "request"); l.kind {
 		case clusterpb.TenantLoss_LIMITED_REQUESTS:
-			o.warn(alarmRateLimit, next, "%s: %s got 429 in the last two minutes because of %s; Prometheus drops them unless retry_on_http_429 is set", who, requests, l.reason)
+			o.warn(alarmRateLimit, next, "%s: %s exceeded the rate limit %s in the last two minutes, and senders fall behind", who, requests, l.reason)
 		case clusterpb.TenantLoss_TLS_FAILURES:
 			o.warn(alarmTLS, next, "%s refused %s in the last two minutes, which senders retry: %s", state.ShortList(l.nodes), state.Plural(int(l.count), "connection"), l.reason)
 		case clusterpb.TenantLoss_DROPPED_SAMPLES:

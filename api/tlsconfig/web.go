@@ -242,7 +242,12 @@ func (f *WebFile) Wrap(next http.Handler) http.Handler {
 				w.Header().Set(name, value)
 			}
 			if l := f.limiter.Load(); l != nil && !l.Allow() {
-				http.Error(w, "too many requests: rate_limit of --web.config.file", http.StatusTooManyRequests)
+				status := http.StatusTooManyRequests
+				if r.Header.Get("X-Prometheus-Remote-Write-Version") != "" { // Prometheus drops samples after 429
+					status = http.StatusServiceUnavailable
+				}
+				w.Header().Set("Retry-After", "1")
+				http.Error(w, "too many requests: rate_limit of --web.config.file", status)
 				return
 			}
 		}

@@ -133,11 +133,25 @@ groups:
           summary: "{{ $labels.tenant }}: {{ $value | humanizePercentage }} of samples are permanently refused: see the node logs for examples"
           runbook_url: http://{{ range query "topk(1, up{job=~'muster.*'})" }}{{ .Labels.instance }}{{ end }}/docs/runbooks.md#mustersamplesrefused
       - alert: MusterWritesRefused
-        expr: sum by (job, tenant, code) (rate(http_requests_total{job=~"muster.*", handler="receive", code=~"401|403|404|413|415|429"}[5m])) > 0
+        expr: sum by (job, tenant, code) (rate(http_requests_total{job=~"muster.*", handler="receive", code=~"401|403|404|413|415"}[5m])) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: writes of tenant '{{ $labels.tenant }}' are refused with {{ $labels.code }}, and senders may drop them: muster cluster status"
+          runbook_url: http://{{ range query "topk(1, up{job=~'muster.*'})" }}{{ .Labels.instance }}{{ end }}/docs/runbooks.md#musterwritesrefused
+      - alert: MusterWritesRefused
+        expr: sum by (job, tenant, limit) (rate(muster_ingest_requests_limited_total[5m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: tenant {{ $labels.tenant }} exceeds {{ $labels.limit }}, and its senders fall behind: muster tenant usage {{ $labels.tenant }}"
+          runbook_url: http://{{ range query "topk(1, up{job=~'muster.*'})" }}{{ .Labels.instance }}{{ end }}/docs/runbooks.md#musterwritesrefused
+      - alert: MusterWritesRefused
+        expr: sum by (job) (rate(muster_ingest_requests_untrusted_total[5m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: writes from an address outside trusted_networks are refused: muster cluster status"
           runbook_url: http://{{ range query "topk(1, up{job=~'muster.*'})" }}{{ .Labels.instance }}{{ end }}/docs/runbooks.md#musterwritesrefused
       - alert: MusterTokenExpires
         expr: max by (job, tenant, token, name) (muster_tenant_token_expires_timestamp_seconds) - time() > 0

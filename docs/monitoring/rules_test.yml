@@ -86,7 +86,9 @@ tests:
       - {series: 'muster_cluster_halted{job="muster", instance="n2"}', values: 1x600}
       - {series: 'http_requests_total{job="muster", instance="n1", handler="receive", code="204"}', values: 0+900x600}
       - {series: 'http_requests_total{job="muster", instance="n1", handler="receive", code="503"}', values: 0+100x600}
-      - {series: 'http_requests_total{job="muster", instance="n1", handler="receive", code="429", tenant="a"}', values: 0+1x600}
+      - {series: 'http_requests_total{job="muster", instance="n1", handler="receive", code="413", tenant="a"}', values: 0+1x600}
+      - {series: 'muster_ingest_requests_limited_total{job="muster", instance="n1", tenant="a", limit="samples_per_second"}', values: 0+1x600}
+      - {series: 'muster_ingest_requests_untrusted_total{job="muster", instance="n1"}', values: 0+1x600}
       - {series: 'muster_ingest_samples_acknowledged_total{job="muster", instance="n1", tenant="a"}', values: 0+750x600}
       - {series: 'muster_ingest_samples_refused_total{job="muster", instance="n1", tenant="a", reason="too old"}', values: 0+250x600}
       - {series: 'muster_tenant_limit_used_ratio{job="muster", instance="n1", tenant="a", limit="active_series"}', values: 0.9x600}
@@ -143,7 +145,7 @@ tests:
           - {labels: '{alertname="MusterControlStateDiffers"}', value: 2}
           - {labels: '{alertname="MusterWritesFail"}', value: 1}
           - {labels: '{alertname="MusterSamplesRefused"}', value: 1}
-          - {labels: '{alertname="MusterWritesRefused"}', value: 1}
+          - {labels: '{alertname="MusterWritesRefused"}', value: 3}
           - {labels: '{alertname="MusterTenantNearLimit"}', value: 1}
           - {labels: '{alertname="MusterQueriesIncomplete"}', value: 1}
           - {labels: '{alertname="MusterMemoryNearBudget"}', value: 1}

@@ -69,7 +69,11 @@ type Request struct {
 // would misinterpret the usual one.
 func (a *Account) Answered(q *Request, status, sent int, text string, took time.Duration) {
 	a.totals.answered(took)
-	a.answered(q, sent, took)
+	counted := sent
+	if status == http.StatusTooManyRequests { // alerts take any 5xx for a fault of the cluster
+		counted = status
+	}
+	a.answered(q, counted, took)
 	if q.Result == nil {
 		a.refusedWhole(q, status, text)
 	}

@@ -63,7 +63,8 @@ func (m *metrics) registerRequests(f promauto.Factory) {
 		Name: "muster_ingest_inflight_requests", Help: "Write requests currently being served.",
 	})
 	m.requests = f.NewCounterVec(prometheus.CounterOpts{
-		Name: "http_requests_total", Help: "Completed write requests.", ConstLabels: receiveHandler,
+		Name: "http_requests_total", ConstLabels: receiveHandler,
+		Help: "Completed write requests. A rate-limited request has the code 429, also if its sender got 503.",
 	}, []string{"code", "method", "tenant"})
 	m.seconds = f.NewHistogramVec(prometheus.HistogramOpts{
 		Name: "http_request_duration_seconds", ConstLabels: receiveHandler,
@@ -83,7 +84,7 @@ func (m *metrics) registerRequests(f promauto.Factory) {
 		Name: "http_inflight_requests", Help: "Write requests currently being served, by tenant.", ConstLabels: receiveHandler,
 	}, []string{"method", "tenant"})
 	m.overRate = f.NewCounterVec(prometheus.CounterOpts{
-		Name: "muster_ingest_requests_limited_total", Help: "Write requests refused with 429 because their tenant exceeded a rate limit.",
+		Name: "muster_ingest_requests_limited_total", Help: "Write requests that must be retried because their tenant exceeded a rate limit.",
 	}, []string{"tenant", "limit"})
 	m.throttled = f.NewCounterVec(prometheus.CounterOpts{
 		Name: "muster_ingest_requests_throttled_total", Help: "Write requests that got 503 because their tenant is throttled. They are also counted in http_requests_total.",

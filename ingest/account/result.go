@@ -27,6 +27,8 @@ type Result struct {
 	Dropped Dropped
 	Waiting int
 	Waits   []Reason
+	// Mislabelled counts the refused samples whose split label names a tenant that the request cannot write to.
+	Mislabelled int
 	// HA holds the deduplication counts of a single tenant, so Result.Add does not merge it.
 	HA HACounts
 	// Deferrals holds the reasons why samples must be retried. Refusals and ExemplarRefusals hold
@@ -123,6 +125,7 @@ func (r *Result) Add(where string, of *Result) {
 	r.Samples, r.Stored, r.Refused, r.Deferred = r.Samples+of.Samples, r.Stored+of.Stored, r.Refused+of.Refused, r.Deferred+of.Deferred
 	r.Histograms, r.Waiting = r.Histograms+of.Histograms, r.Waiting+of.Waiting
 	r.throttled += of.throttled
+	r.limited += of.limited
 	r.Dropped.Add(of.Dropped)
 	r.retryAfter(of.RetryAfter)
 	r.Exemplars, r.DeferredExemplars, r.RefusedExemplars = r.Exemplars+of.Exemplars, r.DeferredExemplars+of.DeferredExemplars, r.RefusedExemplars+of.RefusedExemplars
@@ -168,6 +171,11 @@ func (r *Result) SetThrottled() {
 // IsThrottled reports whether samples must be retried, and only because their tenant is throttled.
 func (r *Result) IsThrottled() bool { return r.Deferred > 0 && r.throttled == r.Deferred }
 
+// OnlyMislabelled reports whether every sample was refused for its split label.
+func (r *Result) OnlyMislabelled() bool {
+	return r != nil && r.Mislabelled > 0 && r.Mislabelled == r.Samples
+}
+
 // Wait adds samples that HA deduplication holds back, which the standby sender must retry later.
 func (r *Result) Wait(why Reason, retryAfter string) {
 	r.Waiting += why.Count
@@ -208,12 +216,10 @@ func (r *Result) Answer() (status int, text string) {
 	switch {
 	case r.IsThrottled():
 		return http.StatusServiceUnavailable, format(fmt.Sprintf("%d of %d samples must wait", r.Deferred, r.Samples), r.Deferrals, r.Refusals)
+	case r.limited > 0 && r.limited+r.throttled == r.Deferred:
+		return http.StatusTooManyRequests, format(fmt.Sprintf("%d of %d samples must wait", r.Deferred, r.Samples), r.Deferrals, r.Refusals)
 	case r.Deferred > 0:
-		status = http.StatusServiceUnavailable
-		if r.limited == r.Deferred && r.Waiting == 0 { // use 429 only if nothing else needs a retry: some senders drop a request after 429
-			status = http.StatusTooManyRequests
-		}
-		return status, format(fmt.Sprintf("%d of %d samples lack their quorum (too few replicas stored them): retry the request", r.Deferred, r.Samples), r.Deferrals, r.Refusals)
+		return http.StatusServiceUnavailable, format(fmt.Sprintf("%d of %d samples lack their quorum (too few replicas stored them): retry the request", r.Deferred, r.Samples), r.Deferrals, r.Refusals)
 	case r.Waiting > 0:
 		return http.StatusServiceUnavailable, format(fmt.Sprintf("not an error: %d samples from a standby sender are not needed yet, retry the request later", r.Waiting), r.Waits)
 	case r.DeferredExemplars > 0 && r.Samples+r.Dropped.Samples() == 0:

@@ -269,7 +269,7 @@ func (r *Limiter) Measured(id string, began time.Time) (samples, newSeries float
 	return x.offered.minutes.rate(now, began), x.newSeries.minutes.rate(now, began)
 }
 
-// Exceeded is the error for a request that a rate limit refuses as a whole (429).
+// Exceeded is the error for a request that a rate limit refuses as a whole.
 type Exceeded struct {
 	Tenant, Limit string
 	value         int64   // the cluster-wide limit

@@ -355,11 +355,12 @@ func (b *bed) post(i int, tenant string, raw []byte, header ...string) (status i
 	return resp.StatusCode, string(answer)
 }
 
-// verdict retries a write request until the status is not 503, and returns that response.
+// verdict retries a write request until the status is not 503 or a rate limit refuses it, and returns that response.
 func (b *bed) verdict(i int, tenant string, raw []byte, header ...string) (status int, text string) {
 	b.t.Helper()
 	testkit.Eventually(b.t, "a verdict of n"+strconv.Itoa(i+1), func() error {
-		if status, text = b.post(i, tenant, raw, header...); status == http.StatusServiceUnavailable {
+		status, text = b.post(i, tenant, raw, header...)
+		if status == http.StatusServiceUnavailable && !strings.Contains(text, "exceeds its rate limit") {
 			return errors.New(text)
 		}
 		return nil

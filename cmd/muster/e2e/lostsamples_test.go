@@ -35,13 +35,13 @@ func TestStatusNamesEveryTenantThatLosesSamples(t *testing.T) {
 			require.Equal(t, http.StatusNoContent, send("filtered", "m"))
 			require.Equal(t, http.StatusNoContent, send("filtered", "noise"))
 			require.Equal(t, http.StatusNoContent, send("muted", "noise"))
-			require.Equal(t, http.StatusTooManyRequests, send("fast", "m"))
+			require.Equal(t, http.StatusServiceUnavailable, send("fast", "m"))
 			require.Equal(t, http.StatusRequestEntityTooLarge, send("large", "m"))
 			require.Equal(t, http.StatusForbidden, send("paused", "m"))
 			require.Equal(t, http.StatusBadRequest, send("../invalid", "m"))
 			status = b.cli(0, "cluster", "status", "-o", "json")
 			for _, want := range []string{
-				"tenant fast: ", "got 429", "samples_per_second", "tenant large: ", "413", "tenant muted: relabel rules dropped all", "tenant paused: ", "unidentified senders: ",
+				"tenant fast: ", "exceeded the rate limit samples_per_second", "tenant large: ", "413", "tenant muted: relabel rules dropped all", "tenant paused: ", "unidentified senders: ",
 			} {
 				if !strings.Contains(status, want) {
 					return fmt.Errorf("%q is missing in %s", want, status)

@@ -41,7 +41,7 @@ func TestOneSearchInTheServedManualFindsTheRemedy(t *testing.T) {
 			page.click("theme")
 			name := fmt.Sprint("manual-", width, "-", evaluate[string](page, "document.documentElement.dataset.theme"))
 			for symptom, remedy := range map[string]string{
-				"no data": "tokens of the same tenant", "doubled sums": "Enable ha", "401": "tenant token create", "429": "retry_on_http_429",
+				"no data": "tokens of the same tenant", "doubled sums": "Enable ha", "401": "tenant token create", "429": "--samples-per-second",
 				"a missing alert": "--alertmanager.url", "a full disk": "Enlarge the disk", "a dead node": "systemctl start muster",
 			} {
 				page.opens(chromedp.SendKeys(named("search"), symptom+"\r"), "article")

@@ -105,7 +105,7 @@ func ratesHold(t *testing.T, b *bed) {
 			if status == 204 {
 				return fmt.Errorf("n%d took it", i+1) // the accepted request far exceeds the burst size, so the rate limiter will refuse the next attempt
 			}
-			require.Equal(t, 429, status, text)
+			require.Equal(t, 503, status, text)
 			require.True(t, strings.HasPrefix(text, `tenant "fast" exceeds its rate limit samples_per_second: the limit is 10,`), text)
 			part, err := strconv.Atoi(came.FindStringSubmatch(text)[1])
 			require.NoError(t, err)
@@ -135,7 +135,7 @@ func burstsPass(t *testing.T, b *bed) {
 	send := func(node int) int {
 		at++
 		status, text := b.verdict(node, "lumpy", snappy.Encode(nil, body(batch("lumpy", 300, at)...)))
-		require.Contains(t, []int{204, 429}, status, text)
+		require.Contains(t, []int{204, 503}, status, text)
 		return status
 	}
 	for range 5 { // send 15 seconds' worth of the rate limit through one node
@@ -146,7 +146,7 @@ func burstsPass(t *testing.T, b *bed) {
 	}
 	testkit.Eventually(b.t, "every node refuses what is beyond that", func() error {
 		for i := range b.nodes {
-			if send(i) != 429 {
+			if send(i) != 503 {
 				return fmt.Errorf("n%d took it", i+1)
 			}
 		}

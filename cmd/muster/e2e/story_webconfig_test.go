@@ -75,6 +75,9 @@ rate_limit: {interval: 1h, burst: 3}
 		resp, err = ask()
 		require.NoError(t, err)
 		require.Equal(t, http.StatusTooManyRequests, resp.StatusCode)
+		code, text := tokenCaller{t: t, client: client, base: "https://" + b.nodes[0].cfg.Write}.send(http.MethodPost, "/api/v1/receive", nil, "X-Prometheus-Remote-Write-Version", "0.1.0")
+		require.Equal(t, http.StatusServiceUnavailable, code, text)
+		require.Contains(t, text, "Retry-After:[1]")
 	})
 }
 

@@ -77,6 +77,9 @@ func checkTenant(st *state.State, grant *tenancy.Grant, from, id string) error {
 		if !state.ValidTenantID(id) {
 			return fmt.Errorf("%w: %w", ingest.ErrTenantName, err)
 		}
+		if st.Tenant(id).GetState() == clusterpb.TenantState_TENANT_SUSPENDED {
+			return fmt.Errorf("%w: %w", ingest.ErrTenantSuspended, err)
+		}
 		return fmt.Errorf("%w: %w", ingest.ErrTenantRefused, err)
 	}
 	return nil

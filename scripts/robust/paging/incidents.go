@@ -110,6 +110,7 @@ func (t *trial) limitRate(ctx context.Context) error {
 		_, err := t.liveNode().CLI(ctx, "tenant", "set", tenant, "--samples-per-second", limit, "--burst-samples", limit)
 		return err
 	}
+	t.balancer.limited.Store(0)
 	if err := setLimit("4"); err != nil {
 		return err
 	}
@@ -119,7 +120,7 @@ func (t *trial) limitRate(ctx context.Context) error {
 	if err := setLimit("1000000"); err != nil {
 		return err
 	}
-	t.Require(t.balancer.limited.Load() > 0, "%s: %d writes got 429", t.name, t.balancer.limited.Load())
+	t.Require(t.balancer.limited.Load() > 0, "%s: %d writes got 503", t.name, t.balancer.limited.Load())
 	return t.expectPages(ctx)
 }
 

@@ -24,7 +24,7 @@ type proxy struct {
 	mode     atomic.Int32
 	turn     atomic.Uint64
 	dropped  atomic.Int64 // requests that were not forwarded
-	limited  atomic.Int64 // responses with status 429
+	limited  atomic.Int64 // responses with status 503
 }
 
 func newProxy(prepare func(http.Header, []byte), backends ...string) *proxy {
@@ -59,7 +59,7 @@ func (p *proxy) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 			r.Out.URL.Host = backends[p.turn.Add(1)%uint64(len(backends))]
 		},
 		ModifyResponse: func(response *http.Response) error {
-			if response.StatusCode == http.StatusTooManyRequests {
+			if response.StatusCode == http.StatusServiceUnavailable {
 				p.limited.Add(1)
 			}
 			return nil

@@ -26,6 +26,8 @@ type Config struct {
 	Interval time.Duration
 	// Scale multiplies each rule's "for", "keep_firing_for", ranges and offsets, but no numbers. Default 1.
 	Scale float64
+	// Rules is the text of a rule file. Default: the shipped rules.
+	Rules []byte
 	// OnChange, unless nil, is called from the monitor's goroutine when an alert starts or stops firing.
 	OnChange func(Alert)
 }
@@ -60,7 +62,7 @@ type Monitor struct {
 func Start(t testing.TB, cfg Config) *Monitor {
 	t.Helper()
 	cfg.Interval = cmp.Or(cfg.Interval, 15*time.Second)
-	loaded, ranges, err := loadRules(cmp.Or(cfg.Scale, 1))
+	loaded, ranges, err := loadRules(cfg.Rules, cmp.Or(cfg.Scale, 1))
 	require.NoError(t, err)
 	m := &Monitor{cfg: cfg, rules: loaded, store: newStore(ranges, 2*cfg.Interval), firing: map[string]int{}}
 	engine := promql.NewEngine(promql.EngineOpts{

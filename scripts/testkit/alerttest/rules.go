@@ -16,8 +16,11 @@ import (
 )
 
 // loadRules returns the shipped rules without their annotations, and how far back they read each metric.
-func loadRules(factor float64) (all []rules.Rule, ranges map[string]time.Duration, err error) {
-	text, err := docs.Files.ReadFile("monitoring/rules.yml")
+// A text that is not nil replaces them.
+func loadRules(text []byte, factor float64) (all []rules.Rule, ranges map[string]time.Duration, err error) {
+	if text == nil {
+		text, err = docs.Files.ReadFile("monitoring/rules.yml")
+	}
 	if err != nil {
 		return nil, nil, err
 	}
