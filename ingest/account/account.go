@@ -11,7 +11,6 @@ import (
 	"log/slog"
 	"net/http"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -38,8 +37,6 @@ type Account struct {
 	log      rejectionLog
 	senders  *senderTable
 	totals   totals
-
-	untrustedMu sync.Mutex // makes the check of maxUntrusted and the addition one step
 
 	unpromoted unpromotedLog
 	deltas     exampleLog
@@ -126,6 +123,14 @@ func (a *Account) RefusedPart(who Source, samples, status int, text string) {
 func (a *Account) Unauthenticated(tenant string, status int, why string) {
 	a.requests.WithLabelValues(strconv.Itoa(status), "post", "").Inc()
 	a.RefusedPart(Source{Tenant: tenant}, 0, status, Excerpt(why))
+}
+
+// Untrusted counts a write that got 503 because its address is not trusted, and shows the latest reason in the list of
+// senders. It is not counted in http_requests_total, where alerts take any 5xx for a fault of the cluster. Package trust
+// informs the status and the log.
+func (a *Account) Untrusted(why string) {
+	a.untrusted.Inc()
+	a.senders.add(Source{}, "refused: "+Excerpt(why), 0, 0)
 }
 
 // UnknownPath records a write that was sent to a path that does not exist. who.Tenant is "" if the

@@ -32,11 +32,6 @@ type losses struct {
 	minutes
 }
 
-// recent returns the count of the given minute and the one before.
-func (l *losses) recent(minute int64) uint64 {
-	return uint64(*l.at(minute)) + uint64(*l.at(minute - 1))
-}
-
 // losingTenants is the set of tenants that have lost data recently. The zero value is empty.
 type losingTenants struct {
 	mu      sync.Mutex
@@ -121,7 +116,7 @@ func (a *activity) appendLosses(to []*clusterpb.TenantLoss, tenant string, minut
 	a.roll(minute)
 	for k := range a.lost {
 		one := &a.lost[k]
-		n := one.recent(minute)
+		n := uint64(*one.at(minute)) + uint64(*one.at(minute - 1))
 		if n > 0 && (one.kind != clusterpb.TenantLoss_DROPPED_SAMPLES || !a.keepsSamples()) {
 			to = append(to, &clusterpb.TenantLoss{Tenant: tenant, Kind: one.kind, Reason: one.reason, Count: n})
 		}
