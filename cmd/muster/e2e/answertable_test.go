@@ -122,6 +122,7 @@ const (
 	rowUntrusted   = "untrusted"
 	rowCredential  = "credential"
 	rowTenant      = "suspended"
+	rowPage        = "web page"
 	rowPath        = "unknown path"
 	rowMethod      = "method other"
 	rowRouterLarge = "--max-decoded-bytes"
@@ -158,6 +159,7 @@ var refusalSites = map[string][]string{
 	"otlp/answer.go":           {rowTenant, rowPath, rowLarge, rowRate},
 	"otlpgrpc.ServeHTTP":       {rowUnsupported},
 	"otlpgrpc.exportRequest":   {rowPath, rowUnsupported, rowInternal},
+	"tenancy.checkOrigin":      {rowPage},
 	"tenancy.admit":            {rowTenant},
 	"tenancy.authenticate":     {rowCredential},
 	"tenancy.byCertificate":    {rowCredential},
@@ -205,7 +207,7 @@ func TestEveryRefusalOfAWriteHasARow(t *testing.T) {
 	found := map[string][]string{}
 	for _, pattern := range []string{
 		"ingest/*.go", "ingest/admit/*.go", "ingest/otlp/*.go", "ingest/account/result.go",
-		"api/tenancy/*.go", "api/otlpgrpc/*.go", "api/listener/*.go", "api/ports/*.go", "api/tlsconfig/web.go",
+		"api/tenancy/*.go", "api/trust/*.go", "api/otlpgrpc/*.go", "api/listener/*.go", "api/ports/*.go", "api/tlsconfig/web.go",
 	} {
 		paths, err := filepath.Glob(root + pattern)
 		require.NoError(t, err)

@@ -33,7 +33,7 @@ type anyWrite struct {
 	tenant, token string
 	samples       []sample
 	// Only HTTP has the following fields.
-	method, path, encoding string
+	method, path, encoding, origin string
 }
 
 func (w anyWrite) otlp() pmetricotlp.ExportRequest {
@@ -65,7 +65,7 @@ func (w anyWrite) v2(t *testing.T) []byte {
 func (b *bed) sendEachWay(w anyWrite) map[string]string {
 	c := b.callerOf("http://"+b.nodes[0].cfg.Write, w.token)
 	post := func(path string, raw []byte, encoding string, header ...string) string {
-		header = append([]string{"Content-Type", "application/x-protobuf", "Content-Encoding", cmp.Or(w.encoding, encoding), "THANOS-TENANT", w.tenant}, header...)
+		header = append([]string{"Content-Type", "application/x-protobuf", "Content-Encoding", cmp.Or(w.encoding, encoding), "THANOS-TENANT", w.tenant, "Origin", w.origin}, header...)
 		code, text := c.send(cmp.Or(w.method, http.MethodPost), cmp.Or(w.path, path), raw, header...)
 		assert.Equal(b.t, code == http.StatusTooManyRequests || code == http.StatusServiceUnavailable, strings.Contains(text, "Retry-After:["), text)
 		return strconv.Itoa(code)
@@ -83,7 +83,7 @@ func (b *bed) sendEachWay(w anyWrite) map[string]string {
 		"OTLP/HTTP":  post("/api/v1/otlp/v1/metrics", export, "identity"),
 	}
 	assert.Equal(b.t, got["Prometheus"], post("/api/v1/receive", w.v2(b.t), "snappy", "Content-Type", "application/x-protobuf;proto=io.prometheus.write.v2.Request"))
-	if w.method+w.path+w.encoding != "" {
+	if w.method+w.path+w.encoding+w.origin != "" {
 		return got
 	}
 	conn, err := dialGRPC(b.nodes[0].node.Addresses().OTLP, insecure.NewCredentials())
@@ -143,6 +143,7 @@ func TestWritesGetTheStatusesOfTheManual(t *testing.T) {
 		expect(rowStandby, anyWrite{tenant: "pair", samples: of("cluster", "c", "__replica__", "b", "only", "b")})
 		expect(rowTenant, anyWrite{tenant: "paused", samples: of()})
 		expect(rowPath, anyWrite{tenant: "a", samples: of(), path: "/api/prom/push"})
+		expect(rowPage, anyWrite{tenant: "a", samples: of(), origin: "http://example.org"})
 		expect(rowMethod, anyWrite{tenant: "a", samples: of(), method: http.MethodGet})
 
 		b.cli(0, "settings", "set", "split_tenant_label=team", "auto_create_tenants=false")
@@ -160,10 +161,13 @@ func TestWritesGetTheStatusesOfTheManual(t *testing.T) {
 		b.cli(0, "settings", "set", "tenant_auth=token")
 		expect(rowCredential, anyWrite{tenant: "a", samples: of()})
 		b.cli(0, "settings", "set", "tenant_auth=header")
+		trusted, _ := b.safeSettings()
+		b.cli(0, "settings", "set", "trusted_networks=192.0.2.1")
+		expect(rowUntrusted, anyWrite{tenant: "a", samples: of()})
+		b.cli(0, "settings", "set", "trusted_networks="+strings.Join(trusted, ","))
 		b.stop(1)
 		b.stop(2)
 		expect(rowNotReady, anyWrite{tenant: "a", samples: of()})
-		covered = append(covered, rowUntrusted)
 		for _, row := range table {
 			assert.True(t, slices.ContainsFunc(covered, func(part string) bool { return strings.Contains(row.outcome, part) }), "no write has the outcome %q", row.outcome)
 		}
@@ -201,5 +205,17 @@ func TestARateLimitIsNoFailureOfWrites(t *testing.T) {
 			code, text := b.post(0, "fast", snappy.Encode(nil, body(batch("m", 1, time.Now().UnixMilli())...)))
 			require.Equal(t, http.StatusServiceUnavailable, code, text)
 		})
+	})
+}
+
+func TestAnUntrustedSenderIsNoFailureOfWrites(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		b := slottedBed(t, 1, 1, fewSlots)
+		b.cli(0, "tenant", "create", "a")
+		stranger := b.callerAt("203.0.113.9", "http://"+b.nodes[0].cfg.Write, "")
+		b.requireNoWriteFailure(func() { stranger.pushes("m 1", http.StatusServiceUnavailable) })
+		var senders any
+		require.Equal(t, http.StatusOK, b.report(0, "/senders", &senders))
+		require.Contains(t, fmt.Sprint(senders), "203.0.113.9 is not in trusted_networks")
 	})
 }

@@ -61,4 +61,16 @@ func TestRefusedSendersTakeNoNodeFromALoadBalancer(t *testing.T) {
 	haproxy, nginx := b.balancedOverThree("haproxy"), b.balancedOverThree("nginx")
 	haproxy.passesOnRefusals("fast", "rate limit", 1)
 	nginx.passesOnRefusals("fast", "rate limit", 2)
+
+	b.cli(0, "settings", "set", "trusted_networks=192.0.2.1")
+	for i, n := range b.nodes {
+		testkit.Until(t, "the node no longer trusts this machine", func() bool {
+			_, text := b.post(i, "fast", nil)
+			return strings.Contains(text, "trusted_networks")
+		})
+		code, text := b.callerOf("http://"+n.cfg.HTTP, "").send(http.MethodOptions, "/-/ready", nil) // HAProxy's check
+		require.Equal(t, http.StatusOK, code, text)
+	}
+	haproxy.passesOnRefusals("fast", "trusted_networks", 1)
+	nginx.passesOnRefusals("fast", "trusted_networks", 2)
 }
