@@ -39,6 +39,9 @@ type Config struct {
 	// MayMerge reports whether Run may merge archived blocks. If it is nil, Run merges none.
 	MayMerge func() bool
 	Merges   MergeSchedule
+	// MayJournal reports whether appends may become durable through the journal, which releases before
+	// cluster version 11 do not replay. Otherwise, or if it is nil, each tenant fsyncs its own logs.
+	MayJournal func() bool
 	// SyncEvery is the interval at which modified WAL and WBL files are fsynced. Default 10s.
 	SyncEvery time.Duration
 	// MinInterval is a lower bound for the intervals of all periodic jobs. Simulations set it to
@@ -82,8 +85,8 @@ type Config struct {
 	SlotKey func(tenant string) func(hash uint64) uint64
 	// BootID changes each time the machine boots. Default: the kernel's boot ID.
 	BootID string
-	// Fsync replaces the fsync of WAL and WBL segments, so that tests can simulate power cuts and
-	// disk errors. It is also called for the head's files that a closing TSDB has fsynced itself.
+	// Fsync replaces the fsync of WAL and WBL segments and of the journal, so that tests can simulate power
+	// cuts and disk errors. It is also called for the head's files that a closing TSDB has fsynced itself.
 	Fsync func(path string) error
 	// Blocks opens old blocks for queries. The caller that provides the cache closes it after all
 	// its users. By default the DB creates its own cache.
@@ -99,8 +102,9 @@ type Config struct {
 	late   *atomic.Int64 // number of out-of-order samples appended across all tenants
 	// blockTurn is a semaphore that lets only one engine write blocks at a time (see
 	// engine.compact).
-	blockTurn   chan struct{}
-	maxReadWait time.Duration // how long a compaction waits for readers; defaults to the constant maxReadWait
+	blockTurn    chan struct{}
+	maxReadWait  time.Duration // how long a compaction waits for readers; defaults to the constant maxReadWait
+	journalBytes int64         // replaces the journal's size limit in tests
 	// headRead is a test hook. The check of whether refused samples are already stored calls it
 	// after reading the head and before reading the blocks.
 	headRead func()
@@ -124,7 +128,7 @@ type Settings struct {
 	// ZeroSamples enables appending a zero sample at each start timestamp. Such a sample does not
 	// conflict with a different value that arrives later for the same timestamp.
 	ZeroSamples bool
-	// Fsync makes appends wait until their samples are fsynced.
+	// Fsync makes appends wait until their samples are durable.
 	Fsync bool
 	// Exemplars is how many of the tenant's newest exemplars this node keeps. Zero means about one
 	// million.

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/muster-metrics/muster/tsdb/journal"
 	"github.com/muster-metrics/muster/tsdb/pace"
 	"github.com/muster-metrics/muster/tsdb/throttle"
 )
@@ -48,6 +49,7 @@ type DB struct {
 	duplicateBytes int64
 
 	state      *storeState
+	journal    *journal.Journal
 	openSlots  chan struct{} // semaphore for tenants that are being opened
 	checkSlots chan struct{} // semaphore that limits how many tenants check for missing files at startup
 	ownCache   bool          // whether the DB created cfg.Blocks and must close it
@@ -76,6 +78,7 @@ func New(cfg Config) *DB {
 		ownCache:   own,
 	}
 	d.met = newMetrics(cfg.Reg, d)
+	d.journal = d.newJournal()
 	d.ctx, d.stop = context.WithCancel(context.Background())
 	return d
 }
@@ -187,8 +190,8 @@ func (d *DB) Append(ctx context.Context, key Key, share Share, repeat, replicate
 // errNotStarted indicates that an append failed before any sample was appended.
 var errNotStarted = errors.New("nothing appended")
 
-// appendWith calls f while holding the tenant's write lock. With Settings.Fsync it then waits for an
-// fsync, even if f found only duplicates, because their first copies may be unsynced.
+// appendWith calls f while holding the tenant's write lock. With Settings.Fsync it then waits until the
+// logs are durable, even if f found only duplicates, because their first copies may be unsynced.
 func (d *DB) appendWith(ctx context.Context, key Key, f func(context.Context, *engine) error) error {
 	t, e, err := d.lockEngine(ctx, key)
 	if err != nil {
@@ -198,7 +201,7 @@ func (d *DB) appendWith(ctx context.Context, key Key, f func(context.Context, *e
 	if err := t.appendAndUnlock(ctx, e, f); err != nil || !e.settings.Load().Fsync {
 		return err
 	}
-	return e.logs.await(ctx)
+	return d.awaitDurable(ctx, e)
 }
 
 func (t *tenant) appendAndUnlock(ctx context.Context, e *engine, f func(context.Context, *engine) error) error {

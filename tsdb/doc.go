@@ -16,7 +16,7 @@
 // # Source files
 //
 //	the three core types         db.go, tenant.go, engine.go; config.go
-//	opening and closing          lifecycle.go, idle*.go, giveup.go
+//	opening and closing          lifecycle.go, tenantset.go, idle*.go, giveup.go
 //	appending                    share.go, append*.go; late*.go for out-of-order samples
 //	series limit                 quota.go
 //	exemplars and metadata       exemplar*.go, metadata.go
@@ -51,8 +51,12 @@
 // every ten seconds. After a machine crash (detected by a new boot ID) or a log repair, samples
 // written between the last fsync and the reopening may be missing. That time range is a gap until
 // it is repaired from other replicas. The tenant also writes its head to blocks and starts new logs
-// (see package torn). A failed fsync is handled like a machine crash. With Settings.Fsync, each
-// append waits for an fsync. If a log is corrupt before its end, the gap covers the whole head.
+// (see package torn). A failed fsync is handled like a machine crash. If a log is corrupt before its
+// end, the gap covers the whole head.
+//
+// With Settings.Fsync, each append waits until its bytes of the logs are in the node's journal (package
+// journal), or for an fsync. The journal is replayed before any tenant opens. A tenant leaves it before each
+// opening and before its removal, and an erasure waits for its checkpoints.
 //
 // A failed log write leaves a partial record, and the next replay would discard everything after
 // it. The tenant therefore refuses samples until its TSDB has been reopened. When disk space is

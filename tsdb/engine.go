@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/prometheus/util/compression"
 
 	"github.com/muster-metrics/muster/tsdb/durable"
+	"github.com/muster-metrics/muster/tsdb/journal"
 	"github.com/muster-metrics/muster/tsdb/metricmeta"
 	"github.com/muster-metrics/muster/tsdb/torn"
 )
@@ -80,10 +81,11 @@ type engine struct {
 	// released is a block that may be archived even if it is the newest; see Erasure.releaseBlock.
 	released atomic.Pointer[ulid.ULID]
 
-	logs     logSyncer      // fsyncs the WAL and WBL, and guards the synced map
-	synced   map[string]int // progress of fsyncing the WAL and WBL segments (see syncLogs)
-	unsynced atomic.Bool    // whether samples were appended since the last fsync
-	unmapped atomic.Bool    // whether samples were appended since full chunks were last m-mapped
+	source   *journal.Source // the journal's progress in the WAL and WBL
+	logs     logSyncer       // fsyncs the WAL and WBL, and guards the synced map
+	synced   map[string]int  // progress of fsyncing the WAL and WBL segments (see syncLogs)
+	unsynced atomic.Bool     // whether samples were appended since the last fsync
+	unmapped atomic.Bool     // whether samples were appended since full chunks were last m-mapped
 }
 
 // blockSegment is the size of a block's chunk files, in bytes. The TSDB preallocates each file, so
@@ -130,6 +132,7 @@ func openEngine(cfg *Config, dir string, s Settings, old *archive, closed bool) 
 	}
 	e.giveUp = func(error) { e.release() } // until a tenant owns the engine
 	e.logs.e, e.logs.turn = e, make(chan struct{}, 1)
+	e.source = journal.NewSource(dir, engineLogs{e})
 	e.settings.Store(&s)
 	e.unsynced.Store(true)
 	if err := durable.MakeDir(dir); err != nil {
@@ -212,8 +215,9 @@ func (e *engine) restoreMinValidTime() error {
 	return nil
 }
 
-// release subtracts the head's series from the node's total. It may be called more than once.
+// release subtracts the head's series from the node's total, and ends the journalling. It may be called more than once.
 func (e *engine) release() {
+	e.source.Close()
 	e.counter.close()
 	e.growth.limits.Close(governedHead{e})
 }
@@ -240,6 +244,9 @@ func (e *engine) close() (err error) {
 		for _, name := range logDirs {
 			_, _ = syncSegments(filepath.Join(e.dir, name), 0, hook) // the TSDB has fsynced these files
 		}
+	}
+	if !e.logs.failed.Load() && !e.events.unsynced.Load() {
+		e.source.MarkSynced()
 	}
 	return nil
 }

@@ -33,6 +33,7 @@ func (w ErasureWait) Error() string { return string(w) }
 const (
 	WaitOpen    ErasureWait = "waiting for the tenant to open"
 	WaitHead    ErasureWait = "waiting for head compactions to truncate the WAL"
+	WaitJournal ErasureWait = "waiting for a checkpoint of the journal"
 	WaitBlocks  ErasureWait = "rewriting blocks"
 	WaitArchive ErasureWait = "waiting for a head compaction to release the newest blocks"
 	WaitUpload  ErasureWait = "waiting for the upload of a block"
@@ -73,6 +74,7 @@ type Erasure struct {
 
 	head        erase.Head
 	chunksSince time.Time // since when only head chunk files have deleted samples
+	journalled  uint64    // the newest journal file that had the tenant's bytes when the head was first found to be clean
 	// blocks holds the blocks that existed when the head was found to be clean, or after a later merge. It is nil before.
 	blocks  map[ulid.ULID]blockFolder
 	outputs int                      // tenantMerges.outputs when the blocks were listed
@@ -185,6 +187,9 @@ func (j *Erasure) advance(ctx context.Context) error {
 	if err = cmp.Or(err, j.t.archive.load()); err != nil {
 		return err
 	}
+	if headErr == nil && j.blocks == nil {
+		j.journalled = j.t.d.journal.Newest(j.t.key.String())
+	}
 	if headErr == nil && (j.blocks == nil || j.outputs != merges.outputs) { // a merge may have copied deleted samples
 		j.blocks = folders
 		j.outputs = merges.outputs
@@ -202,6 +207,9 @@ func (j *Erasure) advance(ctx context.Context) error {
 		if !b.Deleted && j.Overlaps(b.Mint, b.Maxt) {
 			err = firstFailure(err, WaitDamaged)
 		}
+	}
+	if !j.t.d.journal.Removed(j.journalled) {
+		err = firstFailure(err, WaitJournal)
 	}
 	return firstFailure(headErr, err)
 }

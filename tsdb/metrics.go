@@ -16,6 +16,7 @@ type metrics struct {
 	cutFailures    prometheus.Counter
 	retainFailures prometheus.Counter
 	syncFailures   prometheus.Counter
+	journalSyncs   prometheus.Counter
 	openFailures   prometheus.Counter
 	reliefs        prometheus.Counter
 	droppedBlocks  prometheus.Counter
@@ -55,7 +56,8 @@ func newMetrics(reg prometheus.Registerer, d *DB) *metrics {
 	m.mergedBlocks = counter("muster_tsdb_merged_blocks_total", "Local blocks that merges have replaced.")
 	m.mergeFailures = counter("muster_tsdb_merge_failures_total", "Failures to merge a tenant's local blocks, which stay readable.")
 	m.mergeSeconds = counter("muster_tsdb_merge_seconds_total", "Total time spent merging local blocks, including pauses, in seconds.")
-	m.syncFailures = counter("muster_tsdb_sync_failures_total", "Periodic fsync rounds that failed for at least one WAL or write-behind log.")
+	m.syncFailures = counter("muster_tsdb_sync_failures_total", "Failed syncs of the journal, and periodic fsync rounds that failed for at least one WAL or write-behind log.")
+	m.journalSyncs = counter("muster_tsdb_journal_syncs_total", "Syncs of the journal, each of which makes the waiting writes of all tenants durable.")
 	m.openFailures = counter("muster_tsdb_open_failures_total", "Failed attempts to open a tenant's TSDB.")
 	m.evictedSeries = counter("muster_tsdb_letgo_series_total", "Series compacted out of a head early because their slots moved to another node.")
 	m.evictions = counter("muster_tsdb_letgo_runs_total", "Evictions of moved series from a tenant's head.")

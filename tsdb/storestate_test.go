@@ -1,6 +1,7 @@
 package tsdb
 
 import (
+	"context"
 	"errors"
 	"math"
 	"os"
@@ -252,7 +253,7 @@ type overlapped struct {
 
 func (o overlapped) Commit() error {
 	o.engine.mapChunks()
-	return errors.Join(o.engine.sync(), o.AppenderV2.Commit())
+	return errors.Join(o.engine.logs.await(context.Background()), o.AppenderV2.Commit())
 }
 
 // An fsync may miss a concurrent commit. The next fsync must cover it, or a machine crash would

@@ -13,14 +13,20 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/tsdb/durable"
+	"github.com/muster-metrics/muster/tsdb/journal"
 	"github.com/muster-metrics/muster/tsdb/torn"
 )
 
-// syncAll fsyncs every modified WAL and WBL. All tenants share one last-fsync time, so it advances
-// only if every fsync succeeds.
+// syncAll fsyncs every modified WAL and WBL, as a checkpoint of the journal. All tenants share one
+// last-fsync time, so it advances only if every fsync succeeds.
 func (d *DB) syncAll() {
 	now := d.cfg.Now()
-	err := d.SyncLogs()
+	var syncErr error
+	err := d.journal.Checkpoint(func() (synced map[*journal.Source]bool) {
+		synced, syncErr = d.syncTenants()
+		return synced
+	})
+	err = errors.Join(syncErr, err)
 	if err == nil {
 		end := d.cfg.disk.pending.Begin()
 		err = d.state.markSynced(now, false)
@@ -34,6 +40,13 @@ func (d *DB) syncAll() {
 
 // SyncLogs makes all samples that were committed before the call durable.
 func (d *DB) SyncLogs() error {
+	_, err := d.syncTenants()
+	return err
+}
+
+// syncTenants fsyncs the logs of all tenants, and returns the open ones for which that has succeeded.
+func (d *DB) syncTenants() (map[*journal.Source]bool, error) {
+	synced := map[*journal.Source]bool{}
 	var errs []error
 	for _, t := range d.all() {
 		e := t.peek()
@@ -41,10 +54,15 @@ func (d *DB) SyncLogs() error {
 			errs = append(errs, t.syncClosed())
 			continue
 		}
-		errs = append(errs, e.sync())
+		if d.journal.Newest(t.key.String()) != 0 { // the journal also has bytes that no commit has written
+			e.unsynced.Store(true)
+		}
+		err := e.logs.await(context.Background())
+		synced[e.source] = err == nil
+		errs = append(errs, err, e.catalog.Sync())
 		t.release(e)
 	}
-	return errors.Join(errs...)
+	return synced, errors.Join(errs...)
 }
 
 // syncClosed fsyncs the WAL and WBL of a tenant that has no usable engine, because the last engine
@@ -62,12 +80,6 @@ func (t *tenant) syncClosed() error {
 	return syncLogs(t.dir, map[string]int{}, t.d.cfg.fsync)
 }
 
-// sync fsyncs the engine's WAL, WBL and metadata file. The TSDB itself fsyncs only when it starts a
-// new segment, and does not report when that has finished.
-func (e *engine) sync() error {
-	return errors.Join(e.logs.await(context.Background()), e.catalog.Sync())
-}
-
 // Sync makes the tenant's samples that were committed before the call durable.
 func (d *DB) Sync(ctx context.Context, key Key) error {
 	t, err := d.find(key)
@@ -79,7 +91,7 @@ func (d *DB) Sync(ctx context.Context, key Key) error {
 		return t.syncClosed()
 	}
 	defer t.release(e)
-	return e.logs.await(ctx)
+	return d.awaitDurable(ctx, e)
 }
 
 var (
@@ -88,6 +100,7 @@ var (
 )
 
 // A logSyncer fsyncs an engine's WAL and WBL. All callers that arrive during one fsync share the next.
+// The TSDB itself fsyncs only when it starts a new segment, and does not report when that has finished.
 type logSyncer struct {
 	e    *engine
 	turn chan struct{} // held during an fsync
@@ -187,7 +200,7 @@ func (e *engine) clearFlag(mark *atomic.Bool) bool {
 // before, and any directory that has new segments. The synced argument maps each log name to the
 // number of its last synced segment plus one.
 func syncLogs(dir string, synced map[string]int, fsync func(string) error) error {
-	for _, name := range []string{walName, wblName} {
+	for _, name := range logNames {
 		path := filepath.Join(dir, name)
 		from := synced[name] - 1
 		last, err := syncSegments(path, from, fsync)

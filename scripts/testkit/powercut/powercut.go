@@ -1,4 +1,4 @@
-// Package powercut simulates the effect of a power cut on a node's WAL, WBL and head chunk files.
+// Package powercut simulates the effect of a power cut on a node's WAL, WBL, head chunk files and journal.
 // A node fsyncs all its other files before it relies on them.
 package powercut
 
@@ -12,6 +12,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 )
 
@@ -21,6 +22,8 @@ type Disk struct {
 	boot    int
 	process int // changes when a process is killed
 	synced  map[string]prefix
+	// journals has the content of the journal's files at Kill. The process removes them when it stops.
+	journals map[string][]byte
 }
 
 // A prefix is the durable part of a file. Its last bytes distinguish the file from a later file with
@@ -36,6 +39,7 @@ const tailBytes = 64 << 10 // more than the padding of a WAL page
 func (d *Disk) Start() (bootID string, fsync func(path string) error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	d.journals = nil
 	process := d.process
 	return fmt.Sprint("boot-", d.boot), func(path string) error {
 		d.mu.Lock()
@@ -53,7 +57,18 @@ func (d *Disk) Kill() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.process++
+	d.journals = map[string][]byte{}
+	for path := range d.synced {
+		if !isJournal(path) {
+			continue
+		}
+		if content, err := os.ReadFile(path); err == nil { // otherwise a checkpoint has removed the file
+			d.journals[path] = content
+		}
+	}
 }
+
+func isJournal(path string) bool { return filepath.Base(filepath.Dir(path)) == "journal" }
 
 // Cut truncates each unsynced file below dir independently, to a length between its durable length
 // and its end, and changes the boot ID. No process may be using dir. If random is nil, Cut removes
@@ -62,6 +77,12 @@ func (d *Disk) Cut(dir string, random *rand.Rand) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.boot++
+	for path, content := range d.journals {
+		if err := os.WriteFile(path, content, 0o600); err != nil {
+			return err
+		}
+	}
+	d.journals = nil
 	return eachFile(dir, func(path string) error {
 		content, err := os.ReadFile(path)
 		if err != nil {
@@ -76,7 +97,11 @@ func (d *Disk) Cut(dir string, random *rand.Rand) error {
 			written := max(keep, int64(len(bytes.TrimRight(content, "\x00")))) // head chunk files are preallocated
 			keep = []int64{keep, keep + random.Int64N(written-keep+1), size}[random.IntN(3)]
 		}
-		if err := os.Truncate(path, keep); err != nil {
+		err = os.Truncate(path, keep)
+		if err == nil && isJournal(path) { // its size was durable before its bytes
+			err = os.Truncate(path, size)
+		}
+		if err != nil {
 			return err
 		}
 		return d.record(path)
@@ -100,6 +125,13 @@ func (d *Disk) record(path string) error {
 	if err != nil {
 		return err
 	}
+	if isJournal(path) { // the next bytes overwrite the zeros at its end
+		content, err := io.ReadAll(io.NewSectionReader(f, 0, size))
+		if err != nil {
+			return err
+		}
+		size = int64(len(bytes.TrimRight(content, "\x00")))
+	}
 	tail := make([]byte, min(size, tailBytes))
 	if _, err := f.ReadAt(tail, size-int64(len(tail))); err != nil {
 		return err
@@ -114,7 +146,7 @@ func (d *Disk) record(path string) error {
 // eachFile visits the files below dir that may have unsynced data.
 func eachFile(dir string, visit func(path string) error) error {
 	return filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
-		if err != nil || !e.IsDir() || e.Name() != "wal" && e.Name() != "wbl" && e.Name() != "chunks_head" {
+		if err != nil || !e.IsDir() || !slices.Contains([]string{"wal", "wbl", "chunks_head", "journal"}, e.Name()) {
 			return err
 		}
 		files, err := os.ReadDir(path)
@@ -122,7 +154,7 @@ func eachFile(dir string, visit func(path string) error) error {
 			files = files[max(len(files)-1, 0):]
 		}
 		for _, f := range files {
-			if !f.IsDir() && f.Name()[0] == '0' {
+			if !f.IsDir() && (f.Name()[0] == '0' || e.Name() == "journal") {
 				err = errors.Join(err, visit(filepath.Join(path, f.Name())))
 			}
 		}
