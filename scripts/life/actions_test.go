@@ -21,6 +21,7 @@ type chaos struct {
 	pause   time.Duration // maximum time between two actions
 	// deletesSeries lets other actions delete and undelete series.
 	deletesSeries bool
+	hadPowerCut   bool
 	reported      func() // see loseDeleteOrUndo
 	lossAccepted  func() // see expectLoss
 }

@@ -8,8 +8,8 @@
 //
 // Three to five complete nodes run in one process. Four tenants in two rings (replication factors 3
 // and 2) send floats, native histograms and late samples, and record the acknowledged samples in a
-// ledger. One tenant has one shard and one uses all slots; both have durability: fsync. The other
-// two change their shards, also during outages and copying. Some actions add a temporary tenant.
+// ledger. One tenant has one shard and one uses all slots. The other two change their shards, also
+// during outages and copying, and one of them has durability: write. Some actions add a temporary tenant.
 //
 // The nodes merge their local blocks into four and eight hours. A run of several days fails without such a merge.
 //
@@ -33,7 +33,7 @@
 //   - stop: a node stops.
 //   - kill: one or two nodes are killed.
 //   - blackout: all nodes are killed.
-//   - power: one node or all lose power, and each unsynced file is truncated independently.
+//   - power: all nodes or one lose power during writes, and each unsynced file is truncated independently.
 //   - partition: links fail in one or both directions.
 //   - link: two nodes lose their packets in one or both directions, or the connections that one of them opens.
 //     A token is revoked and conflicting values are sent meanwhile.
@@ -110,8 +110,8 @@
 //     node or in the bucket; a node whose series fill its memory frees them.
 //   - after most actions: the cluster becomes HEALTHY and cluster verify passes; each sample that
 //     was not dropped is in as many stores as the replication factor; no store has a refused value;
-//     tenants with three replicas tolerate a failure again; tenants with fsync get no power cut
-//     warning; no node outside a tenant's shards has its series; expired samples are deleted.
+//     tenants with three replicas tolerate a failure again; only durability: write gets power cut
+//     warnings; no node outside a tenant's shards has its series; expired samples are deleted.
 //   - at the end: each sample is in the bucket; deleted tenants are removed from the nodes and
 //     marked in the bucket; ended epochs expire; the Raft log is compacted and grows slowly without
 //     operator actions; the heap is within 20 % of its size after the first day; goroutines,

@@ -4,19 +4,21 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
+	"syscall"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/scripts/testkit/powercut"
+	"github.com/muster-metrics/muster/tsdb/journal"
 )
 
-// syncInterval is how long a sample may stay unsynced, unless its tenant has durability: fsync. Stretched timing
+// syncInterval is how long a sample may stay unsynced, if its tenant has durability: write. Stretched timing
 // prolongs it, like the interval of every periodic job.
 const syncInterval = 10 * time.Second
 
-// fsync replaces the fsync of the node's WAL and WBL files.
+// fsync replaces the fsync of the node's WAL, WBL and journal files.
 func (n *node) fsync(path string) error {
 	if record := n.recordSync.Load(); record != nil {
 		return (*record)(path)
@@ -29,22 +31,29 @@ func (n *node) fsync(path string) error {
 func (c *cluster) watchDisk(n *node) *powercut.Disk {
 	synctest.Wait()
 	disk := &powercut.Disk{}
-	logs, err := filepath.Glob(filepath.Join(n.cfg.DataDir, "tenants", "*", "w[ab]l"))
-	require.NoError(c.t, err)
-	for _, dir := range logs {
-		require.NoError(c.t, disk.SyncAll(dir))
+	for _, pattern := range []string{"*/w[ab]l", journal.DirName} {
+		dirs, err := filepath.Glob(filepath.Join(n.cfg.DataDir, "tenants", pattern))
+		require.NoError(c.t, err)
+		for _, dir := range dirs {
+			require.NoError(c.t, disk.SyncAll(dir))
+		}
 	}
 	_, record := disk.Start()
 	n.recordSync.Store(&record)
 	return disk
 }
 
-// cutPower cuts the power of one node or of all nodes, seconds after new series got samples in the WAL
-// and the WBL. Each unsynced file is truncated independently. More new series and another restart
-// follow, because Prometheus may reuse the series references that the WAL has lost.
+// cutPower cuts the power of all nodes or, except the first time, of one node. New series got samples in the WAL and
+// the WBL seconds before, and more are being written. Each unsynced file is truncated independently. More new series
+// and another restart follow, because Prometheus may reuse the series references that the WAL has lost.
 func (x *chaos) cutPower() {
 	x.await("the cluster is healthy", recoveryTimeout, x.checkHealthy)
-	nodes, disks := x.some(pick(x, []int{1, len(x.nodes)})), map[*node]*powercut.Disk{}
+	count := len(x.nodes)
+	if x.hadPowerCut && x.oneIn(2) {
+		count = 1
+	}
+	x.hadPowerCut = true
+	nodes, disks := x.some(count), map[*node]*powercut.Disk{}
 	for _, n := range nodes {
 		disks[n] = x.watchDisk(n)
 	}
@@ -54,9 +63,10 @@ func (x *chaos) cutPower() {
 		}
 		x.sleep(x.upTo(pause))
 	}
+	x.interruptWrites(nodes)
 	cut := time.Now()
 	for _, t := range x.tenants {
-		if !t.fsync && (len(nodes) > 1 || !t.hasThreeReplicas()) {
+		if t.unsynced && (len(nodes) > 1 || !t.hasThreeReplicas()) {
 			t.loseResults(cut, cut)
 		}
 	}
@@ -87,8 +97,28 @@ func (x *chaos) cutPower() {
 	x.readAll(nodes[0])
 }
 
+// interruptWrites sends new series while the next sync of each node's journal hangs. It fails when the nodes are killed.
+func (x *chaos) interruptWrites(nodes []*node) {
+	for _, n := range nodes {
+		record := *n.recordSync.Load()
+		n.recordSync.Store(new(func(path string) error {
+			if filepath.Base(filepath.Dir(path)) != journal.DirName {
+				return record(path)
+			}
+			for !n.log.killed.Load() {
+				time.Sleep(time.Millisecond)
+			}
+			return syscall.EIO
+		}))
+	}
+	for _, t := range x.tenants {
+		t.sendNewSeries(0, time.Minute)
+	}
+	x.sleep(50 * time.Millisecond)
+}
+
 // losePower marks the samples as at risk that a power cut of so many nodes can have destroyed, and allows
-// a warning for the times up to now. A tenant with durability: fsync gets neither.
+// a warning for the times up to now. A tenant with the default durability gets neither.
 func (t *tenant) losePower(cut time.Time, nodes int) {
 	if nodes == 1 && t.hasThreeReplicas() {
 		return
@@ -96,7 +126,7 @@ func (t *tenant) losePower(cut time.Time, nodes int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.lastCut = time.Now().Add(lossReach)
-	if t.fsync {
+	if !t.unsynced {
 		return
 	}
 	t.cutUntil = t.lastCut

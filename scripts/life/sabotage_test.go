@@ -87,6 +87,10 @@ func TestSabotageIsCaught(t *testing.T) {
 			"cmd/muster/cli/export/losses.go", "case isLoss(err):", "case isLoss(err) && p.Stamp != \"\":\n\t\t\tcase isLoss(err):",
 			strings.Repeat("stop,", 29) + "stop", "FAILED: a repeated export from n. differs from the ledger: it reports",
 		},
+		"the journal is not synced": {
+			"tsdb/journal/file.go", "if fsync != nil {\n\t\treturn fsync(f.path)", "if fsync != nil {\n\t\treturn nil",
+			"power,power,power", "FAILED: .* acknowledged samples of (long|paired|brief) are missing",
+		},
 		"the shipper sees no blocks": {
 			"ship/shipper.go", "sources := s.cfg.Sources()", "sources := s.cfg.Sources()[:0]",
 			"none", "FAILED: in the bucket, .* acknowledged samples",

@@ -71,16 +71,16 @@ func (s scrape) series() []int {
 // tenant simulates a tenant's sender. Like Prometheus, it queues samples until they are
 // acknowledged. It also keeps a ledger, a record of all samples sent, to check the cluster against.
 type tenant struct {
-	cluster *cluster
-	name    string
-	ring    string
-	shards  string
-	salt    int64 // added to each value, so that no two tenants send the same values
-	created time.Time
-	fsync   bool  // whether the tenant has durability: fsync
-	fixed   int32 // if not 0, the number of series; the tenant then has neither churn nor late samples
-	stop    func()
-	wake    chan struct{} // makes the sender send its queue before the next scrape
+	cluster  *cluster
+	name     string
+	ring     string
+	shards   string
+	salt     int64 // added to each value, so that no two tenants send the same values
+	created  time.Time
+	unsynced bool  // whether the tenant has durability: write
+	fixed    int32 // if not 0, the number of series; the tenant then has neither churn nor late samples
+	stop     func()
+	wake     chan struct{} // makes the sender send its queue before the next scrape
 	// inherited holds the sources of the blocks that deleted tenants of the same name have left in the bucket.
 	inherited map[ulid.ULID]bool
 	rules     *ruleWatch // nil if the tenant has no rules
@@ -102,7 +102,7 @@ type tenant struct {
 	expired            time.Time // samples up to this time may have been deleted by retention
 	lostUntil          time.Time // end of the last data loss that the operator accepted; queries up to this time return a warning
 	cutUntil           time.Time // the same for the last power cut that may cause a warning
-	lastCut            time.Time // like cutUntil, regardless of fsync
+	lastCut            time.Time // like cutUntil, regardless of the durability
 }
 
 // value returns the expected value of a float sample, or the observation count of a histogram.
@@ -117,7 +117,7 @@ func (t *tenant) histogram(series int, at int64) *histogram.FloatHistogram {
 
 // createTenant creates a tenant and starts its sender.
 func (c *cluster) createTenant(name, ring, shards string, retention time.Duration) *tenant {
-	t := &tenant{name: name, ring: ring, shards: shards, retention: retention, fsync: slices.Contains(fsyncTenants, name)}
+	t := &tenant{name: name, ring: ring, shards: shards, retention: retention, unsynced: name == unsyncedTenant}
 	c.create(t, len(c.tenants))
 	if c.ruleInterval > 0 {
 		c.addRules(t)
@@ -125,13 +125,13 @@ func (c *cluster) createTenant(name, ring, shards string, retention time.Duratio
 	return t
 }
 
-// fsyncTenants names the tenants with durability: fsync, one in each ring.
-var fsyncTenants = []string{"brief", "paired"}
+// unsyncedTenant is the only tenant with durability: write. All others have the default.
+const unsyncedTenant = "moved"
 
 // create creates a tenant, inserts it into c.tenants at the given index and starts its sender.
 func (c *cluster) create(t *tenant, index int, flags ...string) {
-	if t.fsync {
-		flags = append(flags, "--durability", "fsync")
+	if t.unsynced {
+		flags = append(flags, "--durability", "write")
 	}
 	c.operate(append([]string{"tenant", "create", t.name, "--retention", t.retention.String(), "--shards", t.shards}, flags...)...)
 	t.cluster, t.copies, t.salt, t.created, t.wake = c, c.factors[t.ring], int64(c.notes), time.Now(), make(chan struct{}, 1)
