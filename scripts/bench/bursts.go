@@ -32,7 +32,8 @@ type comparison struct {
 	loads    [2]*load.Load
 	writes   [2]load.Answers // responses to the measured writes
 	table    io.Writer
-	last     estimate // of the newest row
+	last     estimate   // of the newest row
+	costs    [2]float64 // of the newest row
 }
 
 // measureBursts compares the binary with the baseline, for each load and cluster size. Without a
@@ -99,13 +100,8 @@ func (c *comparison) run(ctx context.Context, nodes int) (err error) {
 	}
 	fmt.Fprintf(c.table, "work\tCPU time\tbaseline\tchange\t%.0f %% confidence interval\n", 100*confidence)
 	queries := reads[1:]
-	if c.fsync > 0 || !c.queries {
+	if !c.queries {
 		queries = nil
-	}
-	if c.fsync > 0 {
-		if _, err := c.clusters[0].Nodes[0].CLI(ctx, "settings", "set", "tenant_defaults.durability=fsync"); err != nil {
-			return err
-		}
 	}
 	for _, q := range queries {
 		if err := c.compareQuery(ctx, q); err != nil {
@@ -230,7 +226,8 @@ func (c *comparison) compare(name, unit string, perBurst float64, send func(side
 	}
 	units := float64(2*c.times) * perBurst
 	c.last = estimateRatio(seconds[0], seconds[1])
-	fmt.Fprintf(c.table, "%s, %s\t%.2f\t%.2f\t%v\n", name, unit, sumOf(seconds[0])/units, sumOf(seconds[1])/units, c.last)
+	c.costs = [2]float64{sumOf(seconds[0]) / units, sumOf(seconds[1]) / units}
+	fmt.Fprintf(c.table, "%s, %s\t%.2f\t%.2f\t%v\n", name, unit, c.costs[0], c.costs[1], c.last)
 	return nil
 }
 

@@ -27,6 +27,14 @@
 // a cluster, such as the layout of its heap, so repeat a run whose result is close to a limit. The
 // CPU time includes the nodes' background work during the other cluster's bursts.
 //
+// # Durable writes
+//
+// With --durable, three nodes are compared with release 0.9.0, which fsyncs only every ten seconds by default. The
+// parts one and many send saturating bursts as above: 2,000 samples per request from one tenant, and 100 from each of
+// 200 tenants. The part slow offers 400 requests per second from those tenants, in alternating rounds of ten seconds.
+// Each node's syncs, including Raft's, then take 7 ms and share 300 per second (package slowdisk). A request counts
+// as served if it is acknowledged within a second of its scheduled time.
+//
 // # Other systems
 //
 // Comparisons need prometheus, thanos, or VictoriaMetrics' vmstorage, vminsert and vmselect on the PATH. With
@@ -83,7 +91,7 @@ type options struct {
 	pairs           bool
 	scaling         string
 	history         string
-	fsync           int
+	durable         string
 	bursts          string
 	baseline        string
 	baselineShards  string
@@ -100,6 +108,10 @@ type options struct {
 }
 
 func main() {
+	if len(os.Args) > 2 && os.Args[1] == slowDiskCommand {
+		exitOn(runOnSlowDisk(os.Args[2:]))
+		return
+	}
 	var o options
 	nodes := flag.String("nodes", "3,5", "cluster sizes")
 	flag.StringVar(&o.binary, "muster", "build/muster", "muster binary")
@@ -127,8 +139,8 @@ func main() {
 	flag.StringVar(&o.scaling, "scaling", "", "compare the cluster sizes under these loads: large (one tenant), small (400 tenants), or large,small")
 	flag.StringVar(&o.bursts, "bursts", "", "compare with --baseline by alternating bursts of writes and queries, under these loads: large, small, or large,small")
 	flag.StringVar(&o.history, "history", "", "check the cost of work in the bucket: reads, compaction, or reads,compaction; needs Linux, minio and thanos")
-	flag.IntVar(&o.fsync, "fsync", 0, "compare the writes of this many tenants with and without durability: fsync, by alternating bursts")
-	flag.StringVar(&o.baseline, "baseline", "", "another muster binary to compare with; needs --aged, --bursts, --scaling, --small-queries or --steady")
+	flag.StringVar(&o.durable, "durable", "", "check the cost of durable writes against release 0.9.0 as --baseline: all, or some of one,many,slow; needs Linux")
+	flag.StringVar(&o.baseline, "baseline", "", "another muster binary to compare with; needs --aged, --bursts, --durable, --scaling, --small-queries or --steady")
 	flag.StringVar(&o.baselineShards, "baseline-shards", "", "with --bursts, the shards with which the baseline's tenants are created")
 	flag.BoolVar(&o.queries, "queries", true, "with --bursts, also compare queries")
 	flag.IntVar(&o.deletions, "deletions", 0, "with --bursts, the number of deletions that the first tenant has, except on the baseline; they match no series")
@@ -156,7 +168,11 @@ func main() {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
-	if err := run(ctx, o); err != nil {
+	exitOn(run(ctx, o))
+}
+
+func exitOn(err error) {
+	if err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		os.Exit(1)
 	}
@@ -175,8 +191,8 @@ func run(ctx context.Context, o options) (err error) {
 	if o.history != "" {
 		return measureHistory(ctx, o)
 	}
-	if o.fsync > 0 {
-		return measureFsync(ctx, o)
+	if o.durable != "" {
+		return measureDurable(ctx, o)
 	}
 	if o.bursts != "" {
 		return measureBursts(ctx, o)
@@ -191,7 +207,7 @@ func run(ctx context.Context, o options) (err error) {
 		return measureAged(ctx, o)
 	}
 	if o.baseline != "" && !o.smallQueries {
-		return errors.New("--baseline needs --aged, --bursts, --scaling, --small-queries or --steady, such as --bursts large")
+		return errors.New("--baseline needs --aged, --bursts, --durable, --scaling, --small-queries or --steady, such as --bursts large")
 	}
 	if o.scraped > 0 {
 		return besidePrometheus(ctx, o, measureScraped)

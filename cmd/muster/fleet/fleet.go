@@ -39,8 +39,8 @@ type Config struct {
 	Proxied bool
 	// Cores is each node's CPU limit, or 0 for no limit. It needs root on Linux; see CanLimitCPU.
 	Cores float64
-	// Enter, if not nil, returns a command prefix that executes the named node's server in a network namespace of
-	// its own. That namespace must have the node's address, and all Ports must be set.
+	// Enter, if not nil, returns a command prefix that executes the named node's server, for example in a network
+	// namespace of its own. The node's address must exist there, and all Ports must be set.
 	Enter func(node string) []string
 }
 
