@@ -46,7 +46,7 @@ func (b *poweredBed) plugIn(c *server.Config) {
 
 func (b *poweredBed) send(tenant, metric string, second int64, extra ...string) (powered bool) {
 	raw := body(sample{labels.FromStrings(append(extra, "__name__", metric)...), second * 1000, float64(second)})
-	status, _ := b.post(int(second%3), tenant, snappy.Encode(nil, raw))
+	status, _ := b.post(int(second)%min(3, len(b.nodes)), tenant, snappy.Encode(nil, raw))
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	s := sentSample{tenant, metric, float64(second)}
@@ -76,6 +76,12 @@ func (b *poweredBed) cutUnderLoad(tenants ...string) {
 		b.cutTenant(i, tenants[0]) // starts new segments
 	}
 	time.Sleep(time.Second)
+	b.send("plain", "last", time.Now().Unix())
+	b.cut(senders.Wait)
+}
+
+// cut cuts the power of all nodes, waits for the senders, and starts the nodes again.
+func (b *poweredBed) cut(awaitSenders func()) {
 	runs := map[string][]byte{}
 	for _, n := range b.nodes {
 		path := filepath.Join(n.cfg.DataDir, "tenants", "run.json")
@@ -83,14 +89,13 @@ func (b *poweredBed) cutUnderLoad(tenants ...string) {
 		require.NoError(b.t, err)
 		runs[path] = content
 	}
-	b.send("plain", "last", time.Now().Unix())
 	b.mu.Lock()
 	b.off = true
 	b.mu.Unlock()
 	for _, d := range b.disks {
 		d.Kill()
 	}
-	senders.Wait()
+	awaitSenders()
 	b.restart(func() {
 		for path, content := range runs { // undo the clean shutdown
 			require.NoError(b.t, os.WriteFile(path, content, 0o600))
@@ -166,11 +171,11 @@ func TestOnlyTenantsWithFsyncSurviveAPowerCutOfAllNodes(t *testing.T) {
 			inBubble(t, func(t *testing.T) {
 				b, tenants := &poweredBed{sent: map[sentSample]bool{}}, []string{"created", "changed", "plain"}
 				b.bed = slottedBed(t, nodes, 3, 16, b.plugIn)
-				b.cli(0, "tenant", "create", "changed", "--ha")
+				b.cli(0, "tenant", "create", "changed", "--ha", "--durability", "write")
 				b.cli(0, "tenant", "set", "changed", "--durability", "fsync")
 				time.Sleep(12 * time.Second)
-				b.cli(0, "tenant", "create", "created", "--ha", "--durability", "fsync")
-				b.cli(0, "tenant", "create", "plain", "--ha")
+				b.cli(0, "tenant", "create", "created", "--ha")
+				b.cli(0, "tenant", "create", "plain", "--ha", "--durability", "write")
 				b.cutUnderLoad(tenants...)
 				check := func(when string) {
 					for _, tenant := range tenants {
@@ -203,9 +208,24 @@ func TestOnlyTenantsWithFsyncSurviveAPowerCutOfAllNodes(t *testing.T) {
 	}
 }
 
+func TestASingleNodeKeepsAcknowledgedSamplesThroughAPowerCutByDefault(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		b := &poweredBed{sent: map[sentSample]bool{}}
+		b.bed = slottedBed(t, 1, 1, 16, b.plugIn)
+		for i := range int64(55) {
+			b.send("acme", "m", time.Now().Unix()-100+i)
+		}
+		b.cut(func() {})
+		lost, warnings := b.check("acme")
+		require.Zero(t, lost)
+		require.Empty(t, warnings)
+	})
+}
+
 func TestFsyncIsConfirmedWhenAllMembersUseIt(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := slottedBed(t, 3, 3, 16)
+		b.cli(0, "settings", "set", "tenant_defaults.durability=write")
 		b.cli(0, "tenant", "create", "a")
 		_, msg, _ := b.try(0, "tenant", "set", "a", "--durability", "always")
 		require.Contains(t, msg, "want write or fsync")

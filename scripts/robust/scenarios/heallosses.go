@@ -13,10 +13,12 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/load"
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
 	"github.com/muster-metrics/muster/tsdb/durable"
+	"github.com/muster-metrics/muster/tsdb/journal"
 )
 
 // powerCut simulates a power failure. It kills a node, truncates the last seconds from its WALs,
-// and changes the recorded boot ID so that the node detects a reboot.
+// and changes the recorded boot ID so that the node detects a reboot. It also removes the journal,
+// which would leave nothing to repair.
 func powerCut(ctx context.Context, h *healRun) error {
 	n := h.SomeNode()
 	file, record := filepath.Join(n.Dir, "tenants", "run.json"), map[string]any{}
@@ -42,7 +44,7 @@ func powerCut(ctx context.Context, h *healRun) error {
 	outage := h.Kill(n)
 	h.excused = append(h.excused, outage)
 	record["boot_id"] = "before the power cut"
-	errs := []error{durable.WriteJSON(file, record)}
+	errs := []error{durable.WriteJSON(file, record), os.RemoveAll(filepath.Join(n.Dir, "tenants", journal.DirName))}
 	for log, size := range synced {
 		errs = append(errs, os.Truncate(log, size))
 	}
