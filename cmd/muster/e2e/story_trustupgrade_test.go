@@ -19,7 +19,6 @@ import (
 func version10Bed(t *testing.T, change ...func(*server.Config)) (*bed, *rollout.Inventory) {
 	time.Sleep(time.Until(time.Date(2027, 1, 7, 0, 0, 0, 0, time.UTC))) // the archive's CA must be valid
 	b := emptyBed(t, 1, append(change, func(c *server.Config) {
-		c.BlockDuration = rollout.BlockDuration
 		c.Timing.Upgrade = 10 * time.Minute
 	})...)
 	inventory, err := rollout.Unpack(filepath.Join(releasedIn, "86b2d27.tar.gz"), b.dir)
