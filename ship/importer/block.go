@@ -30,7 +30,6 @@ import (
 	"github.com/muster-metrics/muster/ship/merge"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/deleted"
-	"github.com/muster-metrics/muster/tsdb/durable"
 	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
@@ -93,7 +92,7 @@ func FindImports(dir string, to layout.ImportTarget, given map[string]string) (f
 		_, noMark := os.Stat(filepath.Join(dir, layout.DeletionMark))
 		b := ImportBlock{Dir: dir, Marked: noMark == nil, target: to}
 		b.ULID = blockdir.IDOf(dir)
-		if bad := durable.ReadJSON(filepath.Join(dir, layout.MetaName), &b.Meta); bad != nil && !b.Marked {
+		if bad := layout.ReadMetaFile(dir, &b.Meta); bad != nil && !b.Marked {
 			err = errors.Join(err, fmt.Errorf("block %s: %w", dir, bad))
 		}
 		b.setAdded(given)

@@ -2,7 +2,6 @@ package layout
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -100,14 +99,11 @@ func (d *Download) fetchIndex(ctx context.Context) error {
 
 // readMeta reads the fetched meta.json. It verifies the checksum, because the file may have changed since the listing.
 func (d *Download) readMeta() error {
-	text, err := os.ReadFile(filepath.Join(d.Dir, MetaName))
-	if err != nil {
-		return err
+	err := ReadMetaFile(d.Dir, &d.Meta)
+	if err == nil && d.Meta.ULID != d.ID {
+		return fmt.Errorf("%w: it belongs to block %s", catalogue.ErrBadMeta, d.Meta.ULID)
 	}
-	if _, err := catalogue.ParseMeta(text, d.ID, catalogue.Labels{}); err != nil {
-		return err
-	}
-	return json.Unmarshal(text, &d.Meta)
+	return err
 }
 
 // FetchAll fetches the whole block and verifies its checksums.

@@ -18,6 +18,7 @@ import (
 
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
+	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
 // Meta is a block's meta.json in the bucket: Prometheus' block metadata plus a section for Thanos'
@@ -113,13 +114,31 @@ func MetaOf(b blockdir.Block, id ulid.ULID, external labels.Labels, now time.Tim
 	return m, nil
 }
 
+// metaFile is the content of meta.json.
+type metaFile struct {
+	*Meta
+	Checksum string `json:"muster_checksum"`
+}
+
+func (m Meta) checksum() string {
+	return catalogue.Checksum(m.ULID, m.MinTime, m.MaxTime, m.Thanos.Downsample.Resolution, m.Thanos.Labels)
+}
+
+// ReadMetaFile reads the meta.json of a block's directory into m, and verifies its checksum if it has one.
+func ReadMetaFile(dir string, m *Meta) error {
+	file := metaFile{Meta: m}
+	if err := durable.ReadJSON(filepath.Join(dir, MetaName), &file); err != nil {
+		return err
+	}
+	if file.Checksum != "" && file.Checksum != m.checksum() {
+		return fmt.Errorf("%w: its labels or times do not match muster_checksum: restore the file, or remove that field to accept them", catalogue.ErrBadMeta)
+	}
+	return nil
+}
+
 // Encode returns the content of meta.json, with its checksum.
 func (m Meta) Encode() ([]byte, error) {
-	file := struct {
-		Meta
-		Checksum string `json:"muster_checksum"`
-	}{m, catalogue.Checksum(m.ULID, m.MinTime, m.MaxTime, m.Thanos.Downsample.Resolution, m.Thanos.Labels)}
-	data, err := json.MarshalIndent(file, "", "\t")
+	data, err := json.MarshalIndent(metaFile{&m, m.checksum()}, "", "\t")
 	if err != nil {
 		return nil, err
 	}
