@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -269,6 +270,20 @@ func TestTenantsStayClosedWhileTheDiskIsTooFullForTheReplay(t *testing.T) {
 		return err
 	})
 	p.requireSurvivors(3)
+}
+
+func TestASegmentThatCannotBeOpenedForAWhileIsNoLoss(t *testing.T) {
+	for _, cause := range []error{syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.EACCES, syscall.EROFS} {
+		t.Run(cause.Error(), func(t *testing.T) {
+			p := newPoweredDB(t)
+			mustAppend(t, p.DB, "first", "journalled")
+			p.before.Store(new(func(path string) error { return &fs.PathError{Op: "open", Path: path, Err: cause} }))
+			p.syncAll()
+			p.before.Store(nil)
+			require.Empty(t, p.Status(acme).Gaps)
+			p.requireSurvivors(2)
+		})
+	}
 }
 
 func TestAPowerCutDoesNotExcuseADamagedJournal(t *testing.T) {

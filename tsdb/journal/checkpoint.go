@@ -138,10 +138,17 @@ func isMissing(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
 }
 
+// retriable lists the errors that imply no damage: a lack of space, file descriptors, memory or write access.
+var retriable = []error{syscall.ENOSPC, syscall.EDQUOT, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.EROFS, fs.ErrPermission}
+
+func isRetriable(err error) bool {
+	return slices.ContainsFunc(retriable, func(cause error) bool { return errors.Is(err, cause) })
+}
+
 // restore writes a file's records back and fsyncs their segments, except for the sources that are synced. It writes
 // bytes that a segment appears to have, because after a failed fsync they may be only in memory.
 //
-// A full disk is an error, so that a later checkpoint tries again. Other failures are recorded as losses, because
+// It returns a retriable error, so that a later checkpoint tries again. Other failures are recorded as losses, because
 // one broken segment must not keep all sources from being released.
 func (j *Journal) restore(f *file, synced map[*Source]bool) error {
 	unsynced := map[string]bool{}
@@ -167,7 +174,7 @@ func (j *Journal) restore(f *file, synced map[*Source]bool) error {
 		failures[source] = cmp.Or(failures[source], j.syncSegment(name))
 	}
 	for _, err := range failures {
-		if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+		if isRetriable(err) {
 			return err
 		}
 	}
