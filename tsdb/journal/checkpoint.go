@@ -105,6 +105,7 @@ func (j *Journal) checkpoint(syncAll SyncAll) error {
 	for _, f := range sealed {
 		err := j.restore(f, synced)
 		if err == nil {
+			f.restored = true
 			err = j.remove(f)
 		}
 		if err != nil {
@@ -157,7 +158,7 @@ func (j *Journal) restore(f *file, synced map[*Source]bool) error {
 			unsynced[name] = true
 		}
 	}
-	if f.sources != nil && (len(unsynced) == 0 || f.out == nil) {
+	if f.restored || f.sources != nil && (len(unsynced) == 0 || f.out == nil) {
 		return nil
 	}
 	written := map[string]bool{}

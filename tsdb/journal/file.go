@@ -37,6 +37,8 @@ type file struct {
 	since  int64 // see Config.LastSync
 	// sources has the sources that may have records, by name. It is nil for a file of an earlier process.
 	sources map[string]*Source
+	// restored is true if only the file's removal remains. After a failed removal, the file may already be gone.
+	restored bool
 
 	out        *os.File
 	used, size int64 // the length of the batches, and that with the zeros

@@ -3,6 +3,7 @@ package journal
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -330,6 +331,21 @@ func TestAReplayWaitsForDiskSpaceButNotForABrokenSegment(t *testing.T) {
 	require.Equal(t, "intact:x", intact.content())
 	require.Equal(t, []string{"broken@77"}, b.lost)
 	require.Empty(t, b.paths())
+}
+
+// A removal fails after its file is gone if the directory cannot be fsynced.
+func TestARepeatedRemovalOfAFileIsNoLoss(t *testing.T) {
+	b := newBed(t, 0)
+	w := b.newWAL("a")
+	require.NoError(t, w.commit("x"))
+	path := b.paths()[0]
+	b.fail = func(string) error {
+		return errors.Join(os.Remove(path), os.MkdirAll(filepath.Join(path, "obstacle"), 0o700))
+	}
+	require.Error(t, b.restart())
+	require.NoError(t, os.RemoveAll(path))
+	require.NoError(t, b.Release("a", syncNone))
+	require.Empty(t, b.lost)
 }
 
 func TestAReleasedSourceHasNoBytesInTheJournal(t *testing.T) {
