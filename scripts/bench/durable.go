@@ -20,7 +20,7 @@ import (
 
 const (
 	durableNodes   = 3
-	smallTenants   = 200
+	durableTenants = 200
 	smallRequest   = 100 // samples, one of each of a small tenant's series
 	offeredPerSec  = 400 // requests on the slow disks
 	slowRound      = 10 * time.Second
@@ -59,8 +59,8 @@ func measureDurable(ctx context.Context, o options) error {
 	o.queries = false
 	one, many := comparison{options: o, tenants: []string{tenant}}, comparison{options: o}
 	one.rounds = 10 * o.times
-	many.series, many.perReq, many.inFlight, many.rounds = smallTenants*smallRequest, smallRequest, 64, 20*o.times
-	for i := range smallTenants {
+	many.series, many.perReq, many.inFlight, many.rounds = durableTenants*smallRequest, smallRequest, 64, 20*o.times
+	for i := range durableTenants {
 		many.tenants = append(many.tenants, fmt.Sprintf("tenant-%03d", i))
 	}
 	var figures []durableFigure
@@ -180,7 +180,7 @@ func (c *slowCluster) createTenants(ctx context.Context) error {
 	c.load.Take()
 	return fleet.AwaitWithin(ctx, 2*time.Minute, time.Second, func(ctx context.Context) error {
 		open, err := metricOfEach(ctx, c.Fleet, "muster_tsdb_open_tenants")
-		if err == nil && slices.Min(open) < smallTenants {
+		if err == nil && slices.Min(open) < durableTenants {
 			err = fmt.Errorf("the nodes have opened %v tenants", open)
 		}
 		return err

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/scripts/testkit/powercut"
-	"github.com/muster-metrics/muster/tsdb/journal"
+	waljournal "github.com/muster-metrics/muster/tsdb/journal"
 )
 
 // syncInterval is how long a sample may stay unsynced, if its tenant has durability: write. Stretched timing
@@ -31,7 +31,7 @@ func (n *node) fsync(path string) error {
 func (c *cluster) watchDisk(n *node) *powercut.Disk {
 	synctest.Wait()
 	disk := &powercut.Disk{}
-	for _, pattern := range []string{"*/w[ab]l", journal.DirName} {
+	for _, pattern := range []string{"*/w[ab]l", waljournal.DirName} {
 		dirs, err := filepath.Glob(filepath.Join(n.cfg.DataDir, "tenants", pattern))
 		require.NoError(c.t, err)
 		for _, dir := range dirs {
@@ -102,7 +102,7 @@ func (x *chaos) interruptWrites(nodes []*node) {
 	for _, n := range nodes {
 		record := *n.recordSync.Load()
 		n.recordSync.Store(new(func(path string) error {
-			if filepath.Base(filepath.Dir(path)) != journal.DirName {
+			if filepath.Base(filepath.Dir(path)) != waljournal.DirName {
 				return record(path)
 			}
 			for !n.log.killed.Load() {
