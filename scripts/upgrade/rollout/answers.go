@@ -115,6 +115,7 @@ func changes(was, is Answer) ([]string, error) {
 	if err := errors.Join(err1, err2); err != nil {
 		return nil, fmt.Errorf("%s: %w", typed, err)
 	}
+	allowSafeDefaults(was.Args, before, now)
 	var all []string
 	for _, field := range slices.Sorted(maps.Keys(before)) {
 		if value, there := now[field]; !there || value != before[field] {
@@ -122,6 +123,21 @@ func changes(was, is Answer) ([]string, error) {
 		}
 	}
 	return all, nil
+}
+
+// allowSafeDefaults copies the fields that the raise to cluster version 11 changes on purpose into before. The
+// leader then changes the settings, and makes fsync the default durability.
+func allowSafeDefaults(args []string, before, now map[string]any) {
+	const durability = ".effective_defaults.durability"
+	if now[durability] == "fsync" {
+		before[durability] = now[durability]
+	}
+	author, _ := now[".changed_by"].(string)
+	if args[0] == "settings" && strings.HasPrefix(author, "leader@") {
+		for _, field := range []string{".changed", ".changed_by", ".version"} {
+			before[field] = now[field]
+		}
+	}
 }
 
 // fieldsOf flattens a JSON document into a map keyed by paths such as `.nodes[0].name`. An array's
