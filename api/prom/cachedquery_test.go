@@ -160,6 +160,7 @@ func TestCompletenessIsNeverCached(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newCachingCluster(t, 3)
 		b.write(b.AddTenant("a"), seriesM, sample{ms(time.Hour), 1})
+		b.Apply(&clusterpb.PutTenant{Id: "a", Spec: &clusterpb.TenantSpec{Durability: new(state.DurabilityWrite)}})
 		m, form := b.members[0], graphOf("m - m offset 10d", 3*time.Minute, 0)
 		lose := func(gap tsdb.Gap) {
 			for _, other := range b.members {

@@ -224,6 +224,7 @@ func TestARuleUsesSummariesUnlessItReadsUnwrittenResults(t *testing.T) {
 func TestCachedSummariesNeverProveCompleteness(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b, _ := newSummaryCluster(t)
+		b.Apply(&clusterpb.PutTenant{Id: "a", Spec: &clusterpb.TenantSpec{Durability: new(state.DurabilityWrite)}})
 		m := b.members[0]
 		m.requireSegments("rate(m[10h])", 0, 0, segmentsOf10h)
 		lose := func(gap tsdb.Gap) reply {

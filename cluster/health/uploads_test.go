@@ -64,6 +64,7 @@ func TestLostDisksLeaveARecordOfTheTimesThatWereNotUploaded(t *testing.T) {
 func TestAPowerCutIsRecordedAfterItsRepairAndItsRetention(t *testing.T) {
 	for _, nodes := range []int{3, 5} {
 		k := uploadingCluster(t, nodes)
+		k.do(&clusterpb.PutTenant{Id: "acme", Spec: &clusterpb.TenantSpec{Durability: new(state.DurabilityWrite)}})
 		cut := coverage.Gap{Period: ring.Period{Begin: k.now, End: k.now + 10_000}, Level: coverage.Fetched}
 		k.now += 20 * state.Day
 		require.True(t, k.recordUploads(cut))
