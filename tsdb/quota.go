@@ -353,7 +353,7 @@ func (e *engine) admit(ctx context.Context, series [][]byte) error {
 			_, _ = app.Append(0, ls, 0, max(from, head.MaxTime()), 0, nil, nil, storage.AOptions{}) // invalid labels are reported with their samples
 		}
 	}
-	if err := app.Rollback(); err != nil { // a rollback keeps and logs the series
+	if err := app.Rollback(); err != nil { // a rollback keeps the series, and their first commit logs them
 		e.torn = true
 		return fmt.Errorf("create series: %w", err)
 	}

@@ -154,14 +154,8 @@ func ServerConfig(c *cli.Context, log *slog.Logger) (server.Config, error) {
 			return cfg, err
 		}
 	}
-	if cfg.BlockDuration < 10*time.Second {
-		return cfg, fmt.Errorf("--tsdb.block-duration %v: want at least 10s", cfg.BlockDuration)
-	}
-	if cfg.QuorumTimeout < 0 {
-		return cfg, fmt.Errorf("--write-quorum-timeout %v: want a non-negative duration, such as 5s", cfg.QuorumTimeout)
-	}
-	if cfg.SlowQuery < 0 {
-		return cfg, fmt.Errorf("--query.log-slower-than %v: want a duration such as 10s, or 0 to disable the log", cfg.SlowQuery)
+	if err = checkDurations(&cfg); err != nil {
+		return cfg, err
 	}
 	if cfg.MaxRequestBytes, err = bytesOf(c, "max-request-bytes"); err != nil {
 		return cfg, err
@@ -199,6 +193,19 @@ func ServerConfig(c *cli.Context, log *slog.Logger) (server.Config, error) {
 	}
 	alertmanagersErr := configureAlertmanagers(c, &cfg)
 	return cfg, errors.Join(checkEntry(&cfg), cfg.StoreTLS.Validate(), alertmanagersErr)
+}
+
+func checkDurations(cfg *server.Config) error {
+	if cfg.BlockDuration < 10*time.Second {
+		return fmt.Errorf("--tsdb.block-duration %v: want at least 10s", cfg.BlockDuration)
+	}
+	if cfg.QuorumTimeout < 0 {
+		return fmt.Errorf("--write-quorum-timeout %v: want a non-negative duration, such as 5s", cfg.QuorumTimeout)
+	}
+	if cfg.SlowQuery < 0 {
+		return fmt.Errorf("--query.log-slower-than %v: want a duration such as 10s, or 0 to disable the log", cfg.SlowQuery)
+	}
+	return nil
 }
 
 // trustedNetworks parses --trusted-networks. It returns nil if the flag has no value.
