@@ -48,6 +48,7 @@ func TestCertAndTokenCommands(t *testing.T) {
 			"cert rotate-ca --dry-run",
 			"cert rotate-ca",
 			"cert rotate-ca",
+			"cert ca",
 			"cert show",
 			"cert rotate-ca --finish",
 			"cert show",
