@@ -22,7 +22,7 @@ func TokensAfterRestore(live, file *State, id string, o RestoreOptions) (tokens,
 	if current != nil && o.KeepTokens {
 		return current.GetTokens(), nil
 	}
-	saved := restoredTokens(live, file, file.Tenant(id))
+	saved := restoredTokens(live, file, file.Tenant(id), o.KeepTokens)
 	tokens = slices.Clone(current.GetTokens())
 	if o.Prune {
 		tokens = slices.DeleteFunc(tokens, func(t *clusterpb.TenantToken) bool { return !slices.ContainsFunc(saved, sameToken(t)) })
@@ -57,7 +57,26 @@ func (d *Difference) tenantTokens(live, file *State, id string) []*clusterpb.Ten
 	for _, t := range omitted {
 		d.warnf("token %s of tenant %s is not restored, because the tenant has %d tokens", TokenText(t), id, maxTenantTokens)
 	}
+	if d.options.KeepTokens && recreates(live, file, id) {
+		d.narrowedTokens(live, file, id)
+	}
 	return after
+}
+
+// narrowedTokens warns of the tokens of a recreated tenant that would also cover existing tenants without KeepTokens.
+func (d *Difference) narrowedTokens(live, file *State, id string) {
+	for _, t := range restoredTokens(live, file, file.Tenant(id), false) {
+		var ids []string
+		for _, c := range t.GetAlso() {
+			if AlsoCovers(t, live.TenantWithData(c.GetId())) {
+				ids = append(ids, c.GetId())
+			}
+		}
+		if len(ids) > 0 && !TokenExpired(t, d.options.NowMs) {
+			d.warnf("token %s of tenant %s no longer covers %s; give its clients a token from `muster tenant token create %[2]s --also TENANTS`",
+				TokenText(t), id, ShortList(ids))
+		}
+	}
 }
 
 // uncoveredTenants warns of the remaining tokens that covered a deleted tenant, which the restore creates anew.

@@ -95,3 +95,25 @@ func TestARestoreWarnsIfAKeptTokenDoesNotCoverARecreatedTenant(t *testing.T) {
 	require.Empty(t, AlsoCovered(h.state, TenantToken(h.state.Tenant("home"), "rotated")))
 	require.Contains(t, strings.Join(append(d.Warnings, d.Notes...), "\n"), "token rotated", "its sender drops the samples of the restored tenant")
 }
+
+func TestATokenOfADeletedTenantDoesNotReopenExistingTenants(t *testing.T) {
+	for keep, want := range map[bool][]string{true: {"gone"}, false: {"gone", "team"}} {
+		h := newCluster(t, 1, 1)
+		for id := range strings.FieldsSeq("home gone team") {
+			h.do(&clusterpb.PutTenant{Id: id})
+		}
+		also := []*clusterpb.CoveredTenant{{Id: "gone"}, {Id: "team"}}
+		h.do(&clusterpb.CreateTenantToken{Tenant: "home", Token: &clusterpb.TenantToken{Id: "leaked", Hash: hashOf("leaked"), Also: also}})
+		file := h.state
+		h.do(&clusterpb.RevokeTenantToken{Tenant: "home", Id: "leaked"})
+		h.do(&clusterpb.DeleteTenant{Id: "home"})
+		h.do(&clusterpb.DeleteTenant{Id: "gone"})
+		options := RestoreOptions{KeepTokens: keep, NowMs: h.now}
+		d := Compare(h.state, file, options)
+		h.do(d.Command(ArchiveHeader{}))
+		require.Equal(t, want, AlsoCovered(h.state, TenantToken(h.state.Tenant("home"), "leaked")))
+		require.Equal(t, keep, strings.Contains(strings.Join(d.Warnings, "\n"), "no longer covers team"), d.Warnings)
+		require.Equal(t, []string{"gone", "team"}, AlsoCovered(file, TenantToken(file.Tenant("home"), "leaked")))
+		require.Empty(t, Compare(h.state, file, options).Objects)
+	}
+}

@@ -91,8 +91,8 @@ const (
 )
 
 // restoredTokens returns the tokens of a snapshot's tenant for a RestoreState command. A restored token covers the
-// tenants that are still the same, and the tenants that are restored together with it.
-func restoredTokens(live, file *State, t *clusterpb.Tenant) []*clusterpb.TenantToken {
+// tenants that are restored together with it and, unless keepAccess is set, the tenants that are still the same.
+func restoredTokens(live, file *State, t *clusterpb.Tenant, keepAccess bool) []*clusterpb.TenantToken {
 	tokens := slices.Clone(t.GetTokens())
 	for i, token := range t.GetTokens() {
 		if !CoversOthers(token) {
@@ -110,6 +110,8 @@ func restoredTokens(live, file *State, t *clusterpb.Tenant) []*clusterpb.TenantT
 				c.Incarnation = noIncarnation
 			case recreates(live, file, c.GetId()):
 				c.Incarnation = createdByRestore
+			case keepAccess:
+				c.Incarnation = noIncarnation
 			case live.TenantWithData(c.GetId()).GetCreatedMs() != was.GetCreatedMs(): // another cluster may use the same incarnation
 				c.Incarnation = noIncarnation
 			}
