@@ -32,6 +32,8 @@ type RecoverResult struct {
 	Backup string `json:"backup"`
 	// Rejoin lists the members that must join again.
 	Rejoin []string `json:"rejoin"`
+	// NewCA is true if the recovery has created a new CA.
+	NewCA bool `json:"new_ca,omitempty"`
 }
 
 // Recover makes this node the only voter, using its own control state, and increments the cluster's
@@ -68,6 +70,7 @@ func (f *Formation) Recover(ctx context.Context, r RecoverRequest) (*RecoverResu
 	if err != nil {
 		return nil, fmt.Errorf("recover: %w", err)
 	}
+	result.NewCA = ca != nil
 	f.Generation.Accept()
 	f.Raft.Use(e)
 	if err := f.awaitRecovered(ctx, e, ca); err != nil {

@@ -96,14 +96,17 @@ func initFromSnapshot(c *cli.Context, std stdio, file string) error {
 	defer f.Close()
 	r := request{method: http.MethodPost, path: initPath, query: queryOf(c, "join-tokens"), stream: f}
 	r.query["trusted_networks"] = listOf(c, "trusted-networks")
-	return sendAndPrint(c, std, r, func(made admin.CreatedCluster) {
+	err = sendAndPrint(c, std, r, func(made admin.CreatedCluster) {
 		std.printf("Cluster %s (%s) recreated on %s, incarnation %d, from the snapshot of %s, revision %d.\n", made.Cluster, made.ID, made.Node,
 			a.Header.Incarnation+1, a.Header.Time.Format(time.RFC3339), a.Header.Revision)
 		std.printf("It has a new CA: earlier certificates and join tokens are invalid.\n")
-		warn(c, newCAWarning)
 		std.printf("\nOn each additional node, %s and run one of these commands. If a node still has its data directory,\nadd --reset-control-state there; it keeps its samples.\n\n", startAdvice(c))
 		std.joinLines(c, made)
 	})
+	if err == nil {
+		warn(c, newCAWarning)
+	}
+	return err
 }
 
 // openSnapshot reads and verifies a snapshot file, then reopens it for uploading.

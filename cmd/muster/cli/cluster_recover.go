@@ -34,15 +34,32 @@ func clusterRecover(std stdio) *cli.Command {
 				method: http.MethodPost, path: "/api/v1/cluster/recover", dryRun: plan,
 				body: map[string]any{"as_sole_voter": c.Bool("as-sole-voter"), "confirm": c.String("confirm")},
 			}
-			return sendAndPrint(c, std, r, func(a admin.Recovery) {
-				if a.Plan != nil {
-					std.recoveryPlan(a.Plan)
-				} else {
-					std.recovered(a.Recovered)
-				}
-			})
+			return sendRecovery(c, std, r)
 		},
 	}
+}
+
+// sendRecovery prints the plan or the result of a recovery, and warns if it replaces the CA.
+func sendRecovery(c *cli.Context, std stdio, r request) error {
+	raw, err := sendRequest(c, r)
+	if err != nil {
+		return err
+	}
+	var answer admin.Recovery
+	if err := decode(raw, &answer); err != nil {
+		return err
+	}
+	plansNewCA := answer.Plan != nil && answer.Plan.NewCA && answer.Plan.Refusal == ""
+	if plansNewCA || (answer.Recovered != nil && answer.Recovered.NewCA) {
+		defer warn(c, newCAWarning)
+	}
+	return printResponse(c, std, raw, func(a admin.Recovery) {
+		if a.Plan != nil {
+			std.recoveryPlan(a.Plan)
+		} else {
+			std.recovered(a.Recovered)
+		}
+	})
 }
 
 // recoveryPlan prints how recent each node's control state is, what a recovery from this node would
@@ -90,7 +107,6 @@ func (s stdio) recoveryPlan(p *entry.RecoveryPlan) {
 	}
 	if p.NewCA {
 		s.printf("%s does not have the CA key, which only voters hold, so the cluster gets a new CA. Recreate operator tokens and reader certificates afterwards.\n", p.Node)
-		s.notef("warning: %s\n", newCAWarning)
 	}
 	s.printf("next: muster cluster recover --as-sole-voter --confirm %s\n", p.Cluster)
 }

@@ -101,7 +101,9 @@ func (b *bed) recoverOnOneOf(left []int) (here int) {
 		}
 		return fmt.Errorf("%s", said)
 	})
-	b.cli(here, "cluster", "recover", "--as-sole-voter", "--confirm", "test")
+	_, msg, code := b.try(here, "cluster", "recover", "--as-sole-voter", "--confirm", "test")
+	require.Zero(b.t, code, msg)
+	require.Contains(b.t, msg, "muster cert ca", "senders depend on the replaced CA")
 	return here
 }
 
