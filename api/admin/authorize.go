@@ -81,7 +81,7 @@ func Authorize(node Authority, guard *trust.Guard, now func() time.Time, writeAd
 		case need == noRole:
 			serveAs(w, r, next, healthCaller(node, guard, r, now()))
 		case need == monitor && (r.TLS == nil || r.Header.Get("Authorization") == "" || guard.Allows(trust.ClientOf(r))):
-			if refusal := guard.Admit(trust.ClientOf(r)); refusal != nil {
+			if refusal := guard.Admit(metricsClient(node, r, now())); refusal != nil {
 				send(w, http.StatusForbidden, &problem{Message: refusal.Error(), Next: "`muster token create --role viewer` creates a token for /metrics"})
 				return
 			}
@@ -118,6 +118,15 @@ func Authorize(node Authority, guard *trust.Guard, now func() time.Time, writeAd
 			}
 		}
 	})
+}
+
+// metricsClient describes a client of /metrics that may need no token. Before cluster version 11, a valid token keeps
+// the status from predicting its refusal.
+func metricsClient(node Authority, r *http.Request, now time.Time) trust.Client {
+	client := trust.ClientOf(r)
+	has, _, _ := identify(node.State(), r, now)
+	client.Credential = client.TLS && has >= viewer
+	return client
 }
 
 // healthCaller identifies the client of a health check, which is never refused.

@@ -22,11 +22,11 @@ func (t *Authenticator) authorize(r *http.Request, route route) (identity, *refu
 		return identity{}, refused
 	}
 	who, refused := t.resolve(r, route.writes)
+	if who.token != nil { // the token is valid, even if its tenant is suspended for now
+		t.trust.NoteToken(client)
+	}
 	if refused != nil {
 		return who, refused
-	}
-	if who.token != nil {
-		t.trust.NoteToken(client)
 	}
 	if client.Credential && !who.authenticated { // tenant_auth has changed meanwhile
 		client.Credential = false

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"net/http"
 	"path/filepath"
 	"strings"
@@ -15,11 +16,11 @@ import (
 	"github.com/muster-metrics/muster/scripts/upgrade/rollout"
 )
 
-// version10Bed starts a node on the data directory of release 0.9.0. It raises the cluster version after ten minutes.
+// version10Bed starts a node on the data directory of release 0.9.0. By default, it raises the cluster version after ten minutes.
 func version10Bed(t *testing.T, change ...func(*server.Config)) (*bed, *rollout.Inventory) {
 	time.Sleep(time.Until(time.Date(2027, 1, 7, 0, 0, 0, 0, time.UTC))) // the archive's CA must be valid
 	b := emptyBed(t, 1, append(change, func(c *server.Config) {
-		c.Timing.Upgrade = 10 * time.Minute
+		c.Timing.Upgrade = cmp.Or(c.Timing.Upgrade, 10*time.Minute)
 	})...)
 	inventory, err := rollout.Unpack(filepath.Join(releasedIn, "86b2d27.tar.gz"), b.dir)
 	require.NoError(t, err)
@@ -29,8 +30,10 @@ func version10Bed(t *testing.T, change ...func(*server.Config)) (*bed, *rollout.
 	return b, inventory
 }
 
+func raiseSoon(c *server.Config) { c.Timing.Upgrade = 2 * time.Minute }
+
 func (b *bed) awaitRaise() {
-	time.Sleep(11 * time.Minute)
+	time.Sleep(b.nodes[0].cfg.Timing.Upgrade + time.Minute)
 	require.EqualValues(b.t, state.NewestVersion, b.nodes[0].node.Cluster.State().Version())
 }
 
@@ -68,12 +71,79 @@ func TestTheUpgradeStopsNoSenderWithATokenOrAPrivateAddress(t *testing.T) {
 	})
 }
 
+func TestTheRaiseTrustsTheTokenOfASuspendedTenant(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		b, inventory := version10Bed(t, raiseSoon)
+		sender := b.callerAt(outsider, "http://"+b.nodes[0].cfg.Write, inventory.Writer)
+		b.cli(0, "tenant", "set", "fresh", "--state", "suspended")
+		sender.pushes("m 1", http.StatusForbidden)
+		b.awaitRaise()
+		b.cli(0, "tenant", "set", "fresh", "--state", "active")
+		sender.pushes("m 1", http.StatusNoContent)
+	})
+}
+
+func TestTheUpgradeDoesNotWarnOfMonitoringWithTLSAndAToken(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		const guessing = "198.51.100.2"
+		b, _ := version10Bed(t)
+		viewer := strings.TrimSpace(b.cli(0, "token", "create", "--role", "viewer"))
+		for address, token := range map[string]string{outsider: viewer, guessing: viewer + "x"} {
+			monitoring := b.callerAt(address, "https://"+b.nodes[0].cfg.HTTP, token)
+			monitoring.client.Transport.(*http.Transport).TLSClientConfig.ServerName = b.nodes[0].cfg.Name
+			monitoring.gets("/metrics", http.StatusOK, "")
+		}
+		warnings := b.statusSoon()
+		require.Contains(t, warnings, guessing)
+		require.NotContains(t, warnings, outsider)
+	})
+}
+
+func TestARecreatedClusterWarnsOfItsNewCAInEveryFormat(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		b := singleBed(t)
+		backup := filepath.Join(b.dir, "b.snapshot")
+		b.cli(0, "snapshot", "save", backup)
+		b.stop(0)
+		for _, format := range []string{"text", "json"} {
+			b = emptyBed(t, 1)
+			b.start(0)
+			require.Contains(t, b.messagesOf(0, "cluster", "init", "--from-snapshot", backup, "-o", format), "muster cert ca")
+			b.stop(0)
+		}
+	})
+}
+
+func TestARecoveredClusterOfVersion10GetsAnUpgradedClustersSettings(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		b, _ := version10Bed(t, raiseSoon)
+		lost := []int{1, 2}
+		for _, i := range lost {
+			b.add(raiseSoon)
+			b.start(i)
+			b.join(i, b.token(0), 0)
+		}
+		b.settle()
+		for _, i := range lost {
+			b.stop(i)
+		}
+		time.Sleep(time.Minute)
+		b.cli(0, "cluster", "recover", "--as-sole-voter", "--confirm", b.nodes[0].node.Cluster.State().Cluster().GetName())
+		require.EqualValues(t, 10, b.nodes[0].node.Cluster.State().Version())
+		for _, i := range lost {
+			b.start(i)
+			b.joinAgain(i, b.token(0), 0)
+		}
+		b.awaitRaise()
+		b.requireSafeSettings(state.PrivateNetworks())
+	})
+}
+
 func TestStateFromBeforeVersion11GetsAnUpgradedClustersSettings(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b, _ := version10Bed(t)
 		backup := filepath.Join(b.dir, "old.snapshot")
 		b.cli(0, "snapshot", "save", backup)
-		b.cli(0, "cluster", "recover", "--force", "--confirm", b.nodes[0].node.Cluster.State().Cluster().GetName())
 		b.awaitRaise()
 		b.requireSafeSettings(state.PrivateNetworks())
 
