@@ -37,6 +37,9 @@
 // Barrier). With an older table it could miss the new replicas, and the old replicas' responses
 // would not reveal that.
 //
+// For example, a slot moves from nodes 1, 2, 3 to 1, 2, 4, and nodes 1 and 4 acknowledge a write. A reader with the
+// old table that reaches nodes 2 and 3 would see a quorum, and report a complete result without that sample.
+//
 // # Changing a table
 //
 // Plan computes the replicas that each slot should have, NextSteps moves each slot one replica
@@ -50,4 +53,6 @@
 // within 5 % or 2,500 series of its share (Table.EvenShards). That is its last move. Every move slows appends down,
 // because the remaining and the new series no longer lie in memory in the order of their requests. Tenants that become
 // uneven without growing, such as after a join, move one at a time.
+//
+// Larger automatic shards would put a tenant on fewer nodes, but would load the nodes less evenly.
 package ring

@@ -14,4 +14,12 @@
 // Engine.ReadPoint confirms that a read uses the current state. After a change, the leader commits a barrier entry.
 // While its log ends with that entry, it only sends a new heartbeat to a majority of the voters, which needs no fsync.
 // Raft's VerifyLeader is not enough, because it counts non-voters and responses to earlier requests.
+//
+// # Heartbeats
+//
+// Heartbeats are handled in order with all other messages, because the library's fast path can make two nodes commit
+// different values at one index (transport.SetHeartbeatHandler). A slow disk can therefore delay heartbeats, so the
+// heartbeat and election timeouts are two seconds instead of one. To still replace a dead leader within three
+// seconds, voters check the leader in turn, 200 ms apart; simultaneous candidates would split the vote. Writes
+// continue meanwhile with the last control state.
 package consensus

@@ -8,4 +8,15 @@
 // members with the same name, and the leader adds it to Raft as a non-voter. Once the node has
 // applied its own join it becomes active: it may be assigned slots (partitions of the series) and
 // may be promoted to voter, in which case it receives the CA's key.
+//
+// # Changes that a recovery loses
+//
+// Revisions jump by 2^20, so a new tenant never reuses the ID and directory of a tenant created by a lost change.
+//
+// Lost changes may have moved any series, so each slot gets an epoch in which all former members count as replicas.
+// The ordinary rules for reads, losses and copying then apply. Merging a returning node's slot tables instead would
+// not prove that no later change was lost.
+//
+// Returning nodes report the lost members, tenants and write quorums. Every change is in two Raft logs, so the
+// reports of all nodes but one are complete.
 package entry

@@ -9,6 +9,10 @@
 //	readiness.go   whether this node is stale, and whether it leaves the load balancer
 //	leadership.go  whether this node abandons its term
 //
+// An impaired node still serves requests: if it exited, a stall of shared storage would stop every node. Requests
+// are not relayed around a broken link, because each would need a second path, so one broken link takes a whole node
+// out of service. Credentials have no leases, because writes would then need a leader.
+//
 // Time is counted in rounds, so a process that was paused blames no peer. Nothing here accesses the disk.
 //
 // # When a link is broken

@@ -12,6 +12,11 @@
 // every certificate. Once all nodes have certificates from the new CA, the old CA is removed from
 // the bundle.
 //
+// The new CA never signs the old one: that signature would be public and outlive the old CA, so it would keep a
+// stolen key valid. The old CA remains until `cert rotate-ca --finish`, because the cluster cannot know when the
+// operator tokens and certificates that depend on it have been replaced. Voters receive the new key over the member
+// port, and the rotation restarts if the leader is permanently lost before it has distributed that key.
+//
 // A certificate carries its identity as a single URI:
 //
 //	muster://<cluster-id>/<role>/<name>[/<incarnation>][?tenant=<id>]

@@ -18,6 +18,12 @@
 // sender's samples may have been stored in its place (fills.go). For samples from before a change of
 // the tenant's ring or shards, the former replicas are queried too (question.go).
 //
+// Replicas keep up to three contiguous runs of scrapes per series in memory, so a coverage check is cheaper than an
+// append. The node that receives a write decides from a quorum of responses. If replicas decided independently, a
+// replica that missed the standby's samples would store the other copy, and queries would merge both. The control
+// state records until when standbys have filled gaps, with about one commit per ten minutes for such a group, so
+// other backlogs need no check.
+//
 // Waiting samples are not buffered in this process: the standby keeps the request and retries it.
 // Age is measured from the sample's timestamp, so a standby does not fall further behind with each
 // request, however many series only it sends. Only after a pause does a standby wait for the

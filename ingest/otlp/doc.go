@@ -15,5 +15,10 @@
 // A small body can decode to a hundred times its size, and can nest deeply. Measure detects both
 // before anything is decoded.
 //
+// Deltas are not converted to counters: that needs a running total per series, but a sender may reach any node. The
+// converter's settings that change metric names are not exposed, so series keep their names when a sender switches
+// between Prometheus and muster. The converter costs 3 MB of binary size, and 6 µs of CPU time per sample with eight
+// attributes.
+//
 // https://opentelemetry.io/docs/specs/otlp/
 package otlp

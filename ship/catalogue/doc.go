@@ -8,6 +8,9 @@
 // Uploads need no notification. Nodes keep a block for an hour after its upload, so a block is either
 // on the nodes or in every catalogue that is younger than MaxAge.
 //
+// The catalogue cannot show samples that were destroyed before their upload. Every hour, the leader therefore
+// commits how far the uploads are, and copies the losses after that point into their tenants.
+//
 // # Format
 //
 // The catalogue consists of lines of JSON, compressed with gzip. The first has the version (1), the cluster ID, the

@@ -3,6 +3,11 @@
 //
 // # Upload records
 //
+// Deleting a tenant must mark only the blocks that this cluster uploaded, even years later. Labels cannot identify
+// these blocks: they omit the tenant's incarnation, a Compactor may remove the replica label, and older releases set
+// that label to a node name that another cluster may also use. A node's ledger covers only local blocks, and is lost
+// with the disk. The records cost two bucket reads and two writes per block.
+//
 // An upload record is a JSON object with a version, the ULIDs of one month's blocks, and the subset that may still be
 // uploading. That subset lets a purge mark uploads in progress before they arrive, without marking blocks that a Thanos
 // Compactor deleted long ago. Type Uploads describes the objects' names, and when they are written.

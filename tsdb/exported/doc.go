@@ -16,6 +16,12 @@
 // both. In the bucket, they are in separate blocks, whose Form lets Names.Restore return the written
 // labels.
 //
+// Thanos Receive overwrites such labels instead, which merges distinct series and corrupts sums. A further prefix is
+// added only if the name is taken, or every scraped exported_tenant_id would be renamed. A series needs the same
+// labels in the bucket as on the StoreAPI, or a Thanos Querier counts it twice, so no label can record the written
+// names. The block's ID records them, because source IDs survive compaction. A block with a written
+// exported_tenant_id is therefore copied once more before its upload.
+//
 // Names.Rename performs the renaming. Names.Split translates matchers on shown labels into matchers
 // on stored labels. Sorted orders renamed series by their shown labels.
 //

@@ -20,6 +20,8 @@
 // anchor: the 32 bytes before the offset, or all of them if there are fewer. A record is written back only into an
 // existing segment that has the anchor, so it neither recreates a deleted file nor changes another one of that name.
 //
+// Files are not reused. That would save writing the zeros, but would keep the bytes of erased series.
+//
 // # Crashes
 //
 //   - During a round: the last batch may be torn, and is ignored. None of its writes was acknowledged.

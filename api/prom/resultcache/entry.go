@@ -4,6 +4,13 @@
 // Nothing invalidates an entry. Instead, every query fetches the current stamps before it reads samples, and reuses
 // only the steps for whose reach they are unchanged; see docs/decisions/result-cache.md.
 //
+// A stamp is an ID and a time range:
+//
+//   - a member's block, with the block's range
+//   - a member's last commit for a range of about four minutes, with that range, or more if the commit's samples span more
+//   - the opening of a member's TSDB, for all times
+//   - a block in the bucket, with the part that the query reads
+//
 // This is exact because blocks are immutable, a commit changes its stamp before it is acknowledged, and stamps are read
 // before samples. A commit's stamp is removed only once its samples are in a block. A result is stored only if it came
 // from the members and the catalogue that supplied the stamps, without conflicting values. Deletions of series and the
