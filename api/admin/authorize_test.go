@@ -261,7 +261,7 @@ func TestEveryRouteHasItsRole(t *testing.T) {
 		"GET /api/v1/queries": viewer, "DELETE /api/v1/queries/{id}": operator, "GET /api/v1/senders": viewer,
 		"GET /api/v1/usage": viewer, "GET /api/v1/tenants/{id}/usage": viewer, "GET /api/v1/tenants/{id}/metrics": viewer,
 		"GET /api/v1/tenants/{id}/refusals": viewer, "POST /api/v1/tenants/{id}/relabel": viewer,
-		"GET /api/v1/settings": viewer, "PUT /api/v1/settings": operator,
+		"GET /api/v1/ca": viewer, "GET /api/v1/settings": viewer, "PUT /api/v1/settings": operator,
 		"GET /api/v1/certificates": admin, "POST /api/v1/certificates": admin, "DELETE /api/v1/certificates/{serial}": admin,
 		"POST /api/v1/certificates/renew": admin, "POST /api/v1/certificates/rotate": admin,
 		"POST /api/v1/cluster/members/{name}/drain": operator,

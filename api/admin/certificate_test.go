@@ -37,6 +37,11 @@ func (d *document) certificates(b *testNode) {
 		d.t.Errorf("issued to %v until %v", id, leaf.NotAfter)
 	}
 	d.call(b, "GET", "/certificates", "/certificates", "", 200)
+	var bundle CABundle
+	d.call(b, "GET", "/ca", "/ca", "", 200).as(&bundle)
+	if bundle.PEM != made.CA {
+		d.t.Errorf("the CA is %q, want %q", bundle.PEM, made.CA)
+	}
 	d.call(b, "DELETE", "/certificates/{serial}", "/certificates/"+made.Serial, "", 200)
 	d.call(b, "DELETE", "/certificates/{serial}", "/certificates/"+made.Serial, "", 404)
 	d.call(b, "POST", "/certificates/renew", "/certificates/renew?dry_run=true", "", 200)

@@ -19,7 +19,6 @@ type caObject struct {
 	Expires     string   `json:"expires"`
 	Newest      bool     `json:"newest"`
 	KeyOn       []string `json:"key_on"` // live nodes that hold the CA's private key
-	PEM         string   `json:"pem"`
 }
 
 // MemberCertificate describes a member's certificate, as reported by that member.
@@ -45,6 +44,16 @@ type Certificates struct {
 	Rotation *rotationObject     `json:"rotation,omitempty"`
 	Members  []MemberCertificate `json:"members"`
 	Issued   []issuedObject      `json:"issued"`
+}
+
+// CABundle has the certificates with which clients verify the nodes. Every role may read it, because operators
+// configure senders.
+type CABundle struct {
+	PEM string `json:"pem"`
+}
+
+func (a *credentialAPI) caBundle(_ *http.Request, st *state.State) (object, error) {
+	return object{body: CABundle{PEM: string(st.Cluster().GetCaCertificates())}}, nil
 }
 
 func (a *credentialAPI) certificates(_ *http.Request, st *state.State) (object, error) {
@@ -79,7 +88,7 @@ func casOf(bundle *pki.Bundle, reports map[string]*clusterpb.Report) []caObject 
 		f := pki.FingerprintOf(cert)
 		ca := caObject{
 			Fingerprint: f.String(), Created: timeText(cert.NotBefore.UnixMilli()), Expires: timeText(cert.NotAfter.UnixMilli()),
-			Newest: f == bundle.Fingerprint(), KeyOn: []string{}, PEM: string(pki.NewBundle(cert).PEM()),
+			Newest: f == bundle.Fingerprint(), KeyOn: []string{},
 		}
 		for _, name := range slices.Sorted(maps.Keys(reports)) {
 			if bytes.Equal(reports[name].GetCaKey(), f[:]) {

@@ -133,6 +133,7 @@ func (a *credentialAPI) routes() map[string]http.Handler {
 		"GET /api/v1/tokens":                   a.read(a.tokens),
 		"POST /api/v1/tokens":                  a.change(a.createToken),
 		"DELETE /api/v1/tokens/{id}":           a.change(a.revokeToken),
+		"GET /api/v1/ca":                       a.read(a.caBundle),
 		"GET /api/v1/certificates":             a.read(a.certificates),
 		"POST /api/v1/certificates":            a.action(a.issueCertificate),
 		"DELETE /api/v1/certificates/{serial}": a.change(a.revokeCertificate),

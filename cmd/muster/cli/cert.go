@@ -25,11 +25,7 @@ func certCommand(std stdio) *cli.Command {
 			{
 				Name: "ca", Usage: "print the cluster's CA certificates, with which clients verify the nodes",
 				Action: func(c *cli.Context) error {
-					return sendAndPrint(c, std, getRequest(certificatesPath), func(a admin.Certificates) {
-						for _, ca := range a.CAs {
-							std.printf("%s", ca.PEM)
-						}
-					})
+					return sendAndPrint(c, std, getRequest("/api/v1/ca"), func(a admin.CABundle) { std.printf("%s", a.PEM) })
 				},
 			},
 			certIssue(std),

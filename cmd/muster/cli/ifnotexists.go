@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/clusterstatus"
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cmd/muster/cli/fields"
 	"github.com/muster-metrics/muster/cmd/muster/cli/migrate"
 )
@@ -93,12 +94,23 @@ func keepCluster(c *cli.Context, std stdio, err error) error {
 		}
 	}
 	text := fmt.Sprintf("%s already belongs to cluster %s: unchanged", f.Node, st.Cluster)
-	return std.kept(c, text, "muster cluster status` and `muster settings show", differing(flagTexts(c, existing), existing), func(k unchanged) any {
+	differs := differing(flagTexts(c, existing), existing)
+	if !containsNetworks(settings["trusted_networks"], listOf(c, "trusted-networks")) {
+		differs = append(differs, "trusted-networks")
+	}
+	return std.kept(c, text, "muster cluster status` and `muster settings show", differs, func(k unchanged) any {
 		return struct {
 			admin.CreatedCluster
 			unchanged
 		}{admin.CreatedCluster{Cluster: st.Cluster, ID: st.ID, Node: f.Node, JoinTokens: []string{}, DryRun: c.Bool("dry-run")}, k}
 	})
+}
+
+// containsNetworks reports whether the JSON value of trusted_networks lists all wanted networks.
+func containsNetworks(setting any, wanted []string) bool {
+	trusted, _ := setting.([]any)
+	networks, err := state.ParseNetworks(wanted)
+	return err == nil && !slices.ContainsFunc(networks, func(n string) bool { return !slices.Contains(trusted, any(n)) })
 }
 
 // kept prints that an object already exists and was left unchanged. The `show` argument is the

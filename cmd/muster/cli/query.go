@@ -22,7 +22,7 @@ func queryCommand(std stdio) *cli.Command {
 		Usage:     "run a PromQL query",
 		ArgsUsage: "'EXPR'",
 		Description: "With a tenant's token, --server is a node's --remote-write.address, and the token selects the tenant:\n" +
-			"   muster query --server http://n1:19291 --token-file team-a.token 'count(up)'",
+			"   muster query --server https://n1:19291 --ca-file muster-ca.pem --token-file team-a.token 'count(up)'",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "tenant", Aliases: []string{"t"}, Usage: "tenant to query"},
 			&cli.BoolFlag{Name: "all-tenants", Usage: "query all tenants; series get the tenant label"},

@@ -136,7 +136,7 @@ func TestObjectCommands(t *testing.T) {
 		"cluster status",
 		"cluster init",
 		"cluster init --if-not-exists",
-		"cluster init --if-not-exists --name other --replication-factor 1",
+		"cluster init --if-not-exists --name other --replication-factor 1 --trusted-networks 192.0.2.0/24",
 		"cluster init --if-not-exists -o json",
 		"cluster join --token x n1:19391",
 		"cluster remove n1",

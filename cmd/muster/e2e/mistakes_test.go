@@ -105,7 +105,7 @@ var mistakes = []mistake{
 	{verb: "token list", role: "admin"},
 	{verb: "token revoke", good: "TOKEN", role: "admin", notFound: "nosuch"},
 	{verb: "cert show", role: "admin"},
-	{verb: "cert ca", role: "admin"},
+	{verb: "cert ca", role: "viewer"},
 	{verb: "cert issue", good: "--role reader thanos --out DIR/keys", role: "admin", notFound: "--role reader thanos --tenant nosuch --out DIR/keys", conflict: "--role reader taken --out DIR", refused: "--role node r1 --out DIR/keys|--role reader r2 --ttl soon --out DIR/keys", usage: "thanos|--role reader thanos --out DIR/taken.key/below"},
 	{verb: "cert revoke", good: "0", role: "admin", notFound: "nosuch|0"},
 	{verb: "cert renew", role: "admin", withoutLeader: "any voter that has the CA's key renews it"},
