@@ -53,7 +53,11 @@ type CABundle struct {
 }
 
 func (a *credentialAPI) caBundle(_ *http.Request, st *state.State) (object, error) {
-	return object{body: CABundle{PEM: string(st.Cluster().GetCaCertificates())}}, nil
+	bundle, err := pki.ParseBundle(st.Cluster().GetCaCertificates())
+	if err != nil {
+		return object{}, err
+	}
+	return object{body: CABundle{PEM: string(bundle.Roots())}}, nil
 }
 
 func (a *credentialAPI) certificates(_ *http.Request, st *state.State) (object, error) {

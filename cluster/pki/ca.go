@@ -164,6 +164,7 @@ func (c *CA) crossSign(other *x509.Certificate, now time.Time) (*x509.Certificat
 		SerialNumber:          NewSerial(),
 		Subject:               other.Subject,
 		SubjectKeyId:          other.SubjectKeyId,
+		AuthorityKeyId:        c.cert.SubjectKeyId, // Go omits it for equal subjects, and OpenSSL then sees a self-signed certificate
 		NotBefore:             now.Add(-backdate),
 		NotAfter:              other.NotAfter,
 		KeyUsage:              x509.KeyUsageCertSign,

@@ -39,7 +39,8 @@ func NewCredentials(chain []byte, key *Key, cas *Bundle) (*Credentials, error) {
 		return nil, err
 	}
 	pair := tls.Certificate{PrivateKey: key.signer, Leaf: leaf}
-	for _, cert := range union(union(certs, cas.certs), cas.crossSigned) {
+	// OpenSSL follows the first issuer that it finds, so the cross-signed certificates precede the self-signed ones.
+	for _, cert := range union(union(certs[:1], cas.crossSigned), union(certs, cas.certs)) {
 		pair.Certificate = append(pair.Certificate, cert.Raw)
 	}
 	c := &Credentials{Identity: id, CAs: cas, Certificate: pair}

@@ -3,6 +3,7 @@ package e2e
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -23,6 +24,7 @@ func TestCertAndTokenCommands(t *testing.T) {
 			var text strings.Builder
 			for _, line := range lines {
 				shown := b.transcript(0, wordsOf(strings.ReplaceAll(line, "OUT", b.dir)))
+				shown = regexp.MustCompile(`(?s)-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----`).ReplaceAllString(shown, "CERTIFICATE")
 				for told := range strings.Lines(shown) {
 					if !strings.HasPrefix(told, "2> CA rotation in progress") { // skip progress lines, whose number depends on timing
 						text.WriteString(told)

@@ -117,7 +117,6 @@ var scrubs = []struct {
 	is *regexp.Regexp
 	to string
 }{
-	{regexp.MustCompile(`(?s)-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----`), `CERTIFICATE`},
 	{regexp.MustCompile(`\bMUSTER(T?)1\.[A-Za-z0-9_.-]+`), `MUSTER${1}1.SECRET`},
 	{regexp.MustCompile(`(?m)^[A-Za-z0-9_-]{43}$`), `SECRET`},
 	{regexp.MustCompile(`\b127\.\d+\.\d+\.(\d+):\d+`), `n$1.test:PORT`},
