@@ -60,6 +60,18 @@ type Client struct {
 	Writes     bool
 }
 
+// lacks names the part of TLS and a token that the client does not have.
+func (c Client) lacks() string {
+	switch {
+	case c.TLS:
+		return "a token"
+	case c.Credential:
+		return "TLS"
+	default:
+		return "TLS and a token"
+	}
+}
+
 // ClientOf returns the client of an HTTP request, without a credential.
 func ClientOf(r *http.Request) Client {
 	return Client{Address: AddressOf(r.RemoteAddr), Host: r.Host, TLS: listener.IsTLS(r)}
@@ -119,7 +131,7 @@ func (g *Guard) Admit(c Client) *Refusal {
 	if refusal == nil || (!p.enforced && c.Credential) { // the raise trusts the address if its token is valid
 		return nil
 	}
-	if g.refused.note(*refusal, c.Writes) && p.enforced {
+	if g.refused.note(refusal.origin, c.Writes) && p.enforced {
 		g.cfg.Log.Warn("untrusted client refused", "from", c.Address, "reason", refusal.Error())
 	}
 	if !p.enforced {
@@ -133,9 +145,9 @@ func (g *Guard) check(p *policy, c Client) *Refusal {
 	case c.TLS && c.Credential:
 		return nil
 	case !p.networks.Contains(c.Address):
-		return &Refusal{address: c.Address}
+		return &Refusal{origin: origin{address: c.Address}, lacks: c.lacks()}
 	case p.onlyLoopback && !c.Credential && !g.isOwnHost(c.Host):
-		return &Refusal{address: c.Address, host: strings.ToValidUTF8(state.Truncate(c.Host, maxHostBytes), "")}
+		return &Refusal{origin: origin{address: c.Address, host: strings.ToValidUTF8(state.Truncate(c.Host, maxHostBytes), "")}}
 	}
 	return nil
 }
@@ -158,6 +170,12 @@ func (g *Guard) isOwnHost(header string) bool {
 
 // A Refusal is the reason why a client is not admitted. Its text does not reveal the trusted networks.
 type Refusal struct {
+	origin
+	lacks string
+}
+
+// origin identifies a refused client.
+type origin struct {
 	address netip.Addr
 	host    string // set if the address is trusted, but the Host header is foreign
 }
@@ -166,5 +184,5 @@ func (r *Refusal) Error() string {
 	if r.host != "" {
 		return fmt.Sprintf("the host name %q could belong to a foreign web page: use localhost or an IP address, or send a token", r.host)
 	}
-	return fmt.Sprintf("%s is not in trusted_networks: use TLS and a token, or trust the address with `%s`", r.address, state.TrustCommand(r.address.String()))
+	return fmt.Sprintf("%s is not in trusted_networks: use %s, or trust the address with `%s`", r.address, r.lacks, state.TrustCommand(r.address.String()))
 }

@@ -23,7 +23,7 @@ const (
 // refusedClients holds the recently refused clients.
 type refusedClients struct {
 	mu      sync.Mutex
-	clients map[Refusal]attempt
+	clients map[origin]attempt
 	logged  time.Time
 }
 
@@ -34,12 +34,12 @@ type attempt struct {
 }
 
 // note records a refusal, and reports whether it should be logged.
-func (l *refusedClients) note(r Refusal, writes bool) (shouldLog bool) {
+func (l *refusedClients) note(r origin, writes bool) (shouldLog bool) {
 	now := time.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.clients == nil {
-		l.clients = map[Refusal]attempt{}
+		l.clients = map[origin]attempt{}
 	}
 	earlier, known := l.clients[r]
 	if !known && len(l.clients) >= maxRefused {
@@ -66,12 +66,12 @@ func (g *Guard) FillReport(out *clusterpb.Report) {
 	}
 	g.refused.mu.Lock()
 	defer g.refused.mu.Unlock()
-	maps.DeleteFunc(g.refused.clients, func(r Refusal, a attempt) bool {
+	maps.DeleteFunc(g.refused.clients, func(r origin, a attempt) bool {
 		admitted := g.check(p, Client{Address: r.address, Host: r.host}) == nil
 		return admitted || time.Since(a.last) > maxAge || (!p.enforced && g.plain.has(r.address))
 	})
 	var senders, others []*clusterpb.UntrustedClient
-	for _, r := range slices.SortedFunc(maps.Keys(g.refused.clients), compareRefusals) {
+	for _, r := range slices.SortedFunc(maps.Keys(g.refused.clients), compareOrigins) {
 		client := &clusterpb.UntrustedClient{Address: r.address.String(), Host: r.host, Writes: g.refused.clients[r].writes}
 		if client.GetWrites() {
 			senders = append(senders, client)
@@ -83,6 +83,6 @@ func (g *Guard) FillReport(out *clusterpb.Report) {
 	out.UntrustedClients = all[:min(len(all), maxReported)]
 }
 
-func compareRefusals(a, b Refusal) int {
+func compareOrigins(a, b origin) int {
 	return cmp.Or(a.address.Compare(b.address), cmp.Compare(a.host, b.host))
 }

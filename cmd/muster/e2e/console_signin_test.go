@@ -81,3 +81,16 @@ func TestTheTenantsConsoleKeepsSecrets(t *testing.T) {
 	b.sees("refused", "belongs in the first field")
 	assert.NotContains(t, evaluate[string](b, `location.href`), "MUSTER")
 }
+
+func TestAnUntrustedBrowserIsNotAskedForATokenWithoutTLS(t *testing.T) {
+	t.Parallel()
+	n := slottedBed(t, 1, 1, fewSlots)
+	n.cli(0, "settings", "set", "trusted_networks=none")
+	page := browse(t, "http://"+n.nodes[0].cfg.Write)
+	page.sees("refused", "is not in trusted_networks")
+	assert.Empty(t, page.texts("sign-in"))
+
+	page.clickAndLoad("use-https")
+	page.sees("sign-in", "Sign in")
+	assert.Empty(t, page.texts("refused"))
+}

@@ -28,15 +28,17 @@ export function SignIn({ error, onDone }) {
     onDone()
   }
   const refused = error.status === 401 || error.status === 403
-  const expected = forTenant && error.causes?.includes('no_token')
+  const untrusted = forTenant && error.causes?.includes('untrusted'), encrypted = location.protocol === 'https:'
+  const expected = forTenant && (error.causes?.includes('no_token') || (untrusted && encrypted && !hasToken()))
   const needsToken = !forTenant || ((expected || error.causes?.includes('no_certificate')) && !hasToken())
   const message = mistake || (!expected && (tried || error.message !== noToken) && error.message)
   if (isLocal) return html`<${Closed} error=${error} refused=${refused} />` // `muster console` does not accept typed tokens
+  if (untrusted && !encrypted && error.message.includes('trusted_networks')) return html`<${Unencrypted} error=${error} />`
   return html`
     <main class="ask"><div class="card"><form onSubmit=${submit}>
       <div class="row"><${Mark} size=${34} /><h1>muster</h1></div>
       ${message && html`<${Notice} kind="bad" data-test="refused">${message}<//>`}
-      ${!forTenant && location.protocol === 'http:' && html`<${Notice} kind="warn" data-test="unencrypted">This address does not use HTTPS, so the token travels unencrypted.<//>`}
+      ${!forTenant && !encrypted && html`<${Notice} kind="warn" data-test="unencrypted">This address does not use HTTPS, so the token travels unencrypted.<//>`}
       <label class="field">${forTenant ? 'Tenant token' : 'Token'}
         <input type="password" name="token" autocomplete="current-password" autofocus required=${needsToken} value=${token} onInput=${(e) => setToken(e.target.value)} data-test="token" /></label>
       ${(namedTenant || !needsToken) && html`<label class="field">Tenant
@@ -48,6 +50,14 @@ export function SignIn({ error, onDone }) {
         On the node itself no token is needed:<${Command} text="muster console" /></div>`}
     </form></div></main>`
 }
+
+/** Shown instead of the form if the node would refuse a token, after the browser had sent it in plain text. */
+const Unencrypted = ({ error }) => html`
+  <main class="ask"><div class="card"><div class="body stack" style=${{ padding: '28px' }}>
+    <div class="row"><${Mark} size=${34} /><h1>muster</h1></div>
+    <${Notice} kind="warn" data-test="refused">${error.message}<//>
+    <a class="button main" style=${{ justifyContent: 'center' }} href=${location.href.replace('http:', 'https:')} data-test="use-https">Continue with HTTPS</a>
+  </div></div></main>`
 
 /** Shown if another browser has used the URL from `muster console`, or the command was restarted. */
 const Closed = ({ error, refused }) => html`
