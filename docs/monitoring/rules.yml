@@ -142,14 +142,14 @@ groups:
       - alert: MusterWritesRefused
         expr: sum by (job, tenant, limit) (rate(muster_ingest_requests_limited_total[5m])) > 0
         for: 15m
-        labels: {severity: warning}
+        labels: {severity: warning, cause: rate_limit}
         annotations:
           summary: "{{ $labels.job }}: tenant {{ $labels.tenant }} exceeds {{ $labels.limit }}, and its senders fall behind: muster tenant usage {{ $labels.tenant }}"
           runbook_url: http://{{ range query "topk(1, up{job=~'muster.*'})" }}{{ .Labels.instance }}{{ end }}/docs/runbooks.md#musterwritesrefused
       - alert: MusterWritesRefused
         expr: sum by (job) (rate(muster_ingest_requests_untrusted_total[5m])) > 0
         for: 15m
-        labels: {severity: warning}
+        labels: {severity: warning, cause: untrusted}
         annotations:
           summary: "{{ $labels.job }}: writes from an address outside trusted_networks are refused: muster cluster status"
           runbook_url: http://{{ range query "topk(1, up{job=~'muster.*'})" }}{{ .Labels.instance }}{{ end }}/docs/runbooks.md#musterwritesrefused
