@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cluster/pki"
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
@@ -314,6 +315,8 @@ func TestEveryRouteHasItsRole(t *testing.T) {
 type staleNode struct{ Authority }
 
 func (staleNode) Stale() string { return "it lacks revision 7" }
+
+func (staleNode) State() *state.State { return state.EmptyState() }
 
 func TestAStaleNodeAcceptsNoOperatorToken(t *testing.T) {
 	for path, want := range map[string]int{"/api/v1/tenants": http.StatusServiceUnavailable, "/metrics": http.StatusNotFound} {

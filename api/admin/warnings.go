@@ -117,10 +117,7 @@ func (a *api) settingsWarnings(st, next *state.State, o settingsObject) []string
 	if o.TenantLabel != nil && *o.TenantLabel == "" || o.ReplicaLabel != nil && *o.ReplicaLabel == "" {
 		w.addf("an empty tenant_label or replica_label is ignored: both are fixed when the cluster is created")
 	}
-	trusted := state.NewNetworkSet(state.TrustedNetworksOf(s))
-	if removed := slices.DeleteFunc(trustedNetworksOf(st), trusted.Covers); len(removed) > 0 {
-		w.addf("clients in %s are no longer trusted, and need TLS and a token; trusted_networks+=NETWORK keeps the other networks", state.ShortList(removed))
-	}
+	w.checkNetworks(trustedNetworksOf(st), trustedNetworksOf(next), auth)
 	w.checkDuration("dead_after", o.DeadAfter, usertext.Short)
 	w.checkDuration("deletion_delay", o.DeletionDelay, usertext.AnyLength)
 	w.checkDuration("query_timeout", o.QueryTimeout, usertext.Short)

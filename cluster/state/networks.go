@@ -122,6 +122,12 @@ func (s NetworkSet) Contains(address netip.Addr) bool {
 	return s.covers(netip.PrefixFrom(address, address.BitLen()))
 }
 
+// Has reports whether the network in the text is itself an entry of the set.
+func (s NetworkSet) Has(text string) bool {
+	network, err := parseNetwork(text)
+	return err == nil && s.networks[network]
+}
+
 // Covers reports whether a network of the set contains the whole network in the text.
 func (s NetworkSet) Covers(text string) bool {
 	network, err := parseNetwork(text)

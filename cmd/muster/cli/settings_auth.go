@@ -39,7 +39,7 @@ func explainTenantAuth(c *cli.Context, std stdio, auth, defaultTenant string) {
 // write-only token restricts nobody. It prints nothing if the settings cannot be read.
 func warnOfHeaderAuth(c *cli.Context, std stdio) {
 	if settings, _ := fetch[map[string]any](c, settingsPath); settings["tenant_auth"] == "header" {
-		std.notef("tenant_auth is header, so a request without a token can still read and write; `muster settings set tenant_auth=token` requires tokens\n")
+		std.notef("tenant_auth is header, so a trusted address can still read and write without a token; `muster settings set tenant_auth=token` requires tokens\n")
 	}
 }
 

@@ -212,7 +212,7 @@ func TestAPrometheusOnAnotherHostWritesToTheREADMEsCluster(t *testing.T) {
 		stopProgram(t, balancer, syscall.SIGKILL)
 
 		section := sectionOf(t, "docs/load-balancers.md", "Point the senders at it")
-		entry := strings.Replace(matchIn(t, section, "(?s)```yaml\n(.*?)```"), "write.token", "team-a.token", 1)
+		entry := strings.Replace(matchIn(t, section, "(?s)```yaml\n(.*?)```"), "default-tenant.token", "team-a.token", 1)
 		balanced := s.startSender("prometheus", "balanced", entry)
 		balancer = s.startBalancer("haproxy", haproxy)
 		trust := "muster " + docStep.FindStringSubmatch(section)[2]

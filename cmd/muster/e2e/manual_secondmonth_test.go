@@ -90,12 +90,12 @@ func (j *journey) rotateAndRestore() {
 		j.followGuide(text)
 	}
 	backup("Back up a cluster")
-	old := strings.TrimSpace(readText(t, j.file("write.token")))
+	old := strings.TrimSpace(readText(t, j.file("default-tenant.token")))
 	j.run(sectionOf(t, rotationPage, "Find the token"))
 	require.NotEmpty(t, j.listedToken(0, "team-a", old).LastWrite)
 	require.Contains(t, j.run(sectionOf(t, rotationPage, "Replace the token")), "token revoke default-tenant "+idOfToken(old))
 	j.awaitSent(1)
-	current := strings.TrimSpace(readText(t, j.file("write.token")))
+	current := strings.TrimSpace(readText(t, j.file("default-tenant.token")))
 	testkit.Until(t, "the old token is idle", func() bool {
 		return j.listedToken(0, "team-a", current).LastWrite > j.listedToken(0, "team-a", old).LastWrite
 	})

@@ -26,7 +26,7 @@ func TestReadOnlyAndWriteOnlyTokensAreCheckedOnEveryRoute(t *testing.T) {
 		b.cli(0, "tenant", "create", "a")
 		reader, msg, _ := b.try(0, "tenant", "token", "create", "a", "--access", "read")
 		require.Contains(t, msg, ", read-only, shown only once")
-		require.Contains(t, msg, "a request without a token can still read and write")
+		require.Contains(t, msg, "can still read and write without a token")
 		_, msg, _ = b.try(0, "settings", "set", "tenant_auth=token")
 		require.Contains(t, msg, "all their tokens are read-only: a\n")
 		reader, writer := "Bearer "+strings.TrimSpace(reader), "Bearer "+strings.TrimSpace(b.cli(0, "tenant", "token", "create", "a", "--access", "write"))

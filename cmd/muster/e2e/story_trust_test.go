@@ -152,6 +152,22 @@ func TestAnotherMachineGetsInWithOneCommand(t *testing.T) {
 	})
 }
 
+func TestAnEditOfTheTrustedNetworksIsUndoneByItsOpposite(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		b := singleBed(t)
+		before, _ := b.safeSettings()
+		require.NotContains(t, b.messagesOf(0, "settings", "set", "trusted_networks+=10.0.0.0/8,"+outsider), "warning")
+		require.Contains(t, b.messagesOf(0, "settings", "set", "trusted_networks+=0.0.0.0/0"), "every public address in 0.0.0.0/0 can read and write")
+		require.Contains(t, b.messagesOf(0, "settings", "set", "trusted_networks-=10.0.0.0/8,"+outsider), "stay trusted")
+		_, msg, code := b.try(0, "settings", "set", "trusted_networks-=10.0.0.0/8")
+		require.Equal(t, exitUsage, code)
+		require.Contains(t, msg, "10.0.0.0/8 is not an entry")
+		require.NotContains(t, b.messagesOf(0, "settings", "set", "trusted_networks-=0.0.0.0/0"), "+=")
+		after, _ := b.safeSettings()
+		require.Equal(t, before, after)
+	})
+}
+
 func TestATokenCrossesTheNetworkOnlyWithTLS(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := singleBed(t)

@@ -30,7 +30,7 @@ func editNetworks(current any, text string, add bool) ([]any, error) {
 	}
 	if add {
 		list = state.JoinNetworks(list, given)
-	} else if list, err = removeNetworks(list, given); err != nil {
+	} else if list, err = removeNetworks(list, Names(text)); err != nil {
 		return nil, err
 	}
 	edited := []any{}
@@ -40,11 +40,19 @@ func editNetworks(current any, text string, add bool) ([]any, error) {
 	return edited, nil
 }
 
-// removeNetworks removes the entries within the given networks. It fails if a wider entry would keep one of them trusted.
-func removeNetworks(list, given []string) ([]string, error) {
-	list = slices.DeleteFunc(list, state.NewNetworkSet(given).Covers)
-	if i := slices.IndexFunc(given, state.NewNetworkSet(list).Covers); i >= 0 {
-		return nil, fmt.Errorf("%s is part of a wider trusted network: replace that network with narrower ones", given[i])
+// removeNetworks removes the entries with the given names. It fails for a name without an entry, which may be mistyped.
+func removeNetworks(list, names []string) ([]string, error) {
+	kept := slices.Clone(list)
+	for _, name := range names {
+		networks, err := state.ParseNetworks([]string{name})
+		if err != nil {
+			return nil, err
+		}
+		isNamed := func(entry string) bool { return slices.Contains(networks, entry) }
+		if !slices.ContainsFunc(list, isNamed) {
+			return nil, fmt.Errorf("%s is not an entry of the list, which `muster settings show` prints", name)
+		}
+		kept = slices.DeleteFunc(kept, isNamed)
 	}
-	return list, nil
+	return kept, nil
 }
