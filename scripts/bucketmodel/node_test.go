@@ -105,6 +105,7 @@ func (w *world) configOf(n *node) server.Config {
 
 func (w *world) start(n *node) {
 	w.changed = time.Now()
+	require.NoError(w.t, os.MkdirAll(filepath.Join(w.Dir, n.bucket.name), 0o700))
 	running, err := server.New(w.configOf(n))
 	require.NoError(w.t, err)
 	require.NoError(w.t, running.Open(context.Background()))

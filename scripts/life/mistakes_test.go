@@ -173,6 +173,7 @@ func (x *chaos) switchBucket() {
 		}
 	}
 	wrong := filepath.Join(x.Dir, "empty")
+	require.NoError(x.t, os.MkdirAll(wrong, 0o700))
 	restartWith(wrong)
 	x.sleep(listingTimeout)
 	x.readAllHistory()
