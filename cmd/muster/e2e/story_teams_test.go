@@ -156,7 +156,7 @@ func TestARestoredTokenCoversTheTenantsThatAreRestoredWithIt(t *testing.T) {
 		}
 		b.cli(0, "tenant", "create", "b")
 		for range 2 {
-			b.cli(0, "snapshot", "restore", file)
+			b.cli(0, "snapshot", "restore", file, "--keep-tokens=false")
 			b.writesTeams(token, "", 204, "", "a", "c")
 			b.writesTeams(token, "", 403, "b")
 			b.cli(0, "tenant", "set", "shared", "--active-series", "1000") // the next restore rewrites the tenant

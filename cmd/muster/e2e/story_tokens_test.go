@@ -145,12 +145,12 @@ func TestARotationKeepsATokensPropertiesAndSurvivesARestore(t *testing.T) {
 		b.writesTeams(strings.TrimSpace(b.cli(1, "tenant", "token", "rotate", "shared", was.ID)), "", 204, "", "a", "b")
 		require.Contains(t, b.messagesOf(2, "tenant", "token", "rotate", "shared", "prometheus"), "use one of the IDs")
 
-		require.Empty(t, b.messagesOf(0, "snapshot", "restore", backup, "--keep-tokens", "--prune"))
+		require.Empty(t, b.messagesOf(0, "snapshot", "restore", backup, "--prune"))
 		requireStatuses(204, 401)
-		require.Contains(t, b.messagesOf(0, "snapshot", "restore", backup), "token "+was.ID+" (prometheus) of tenant shared becomes valid again")
+		require.Contains(t, b.messagesOf(0, "snapshot", "restore", backup, "--keep-tokens=false"), "token "+was.ID+" (prometheus) of tenant shared becomes valid again")
 		requireStatuses(204, 204)
 		require.NotContains(t, b.alarms(0), "was revoked")
-		require.Contains(t, b.messagesOf(0, "snapshot", "restore", backup, "--prune"), "token "+is.ID+" (prometheus) of tenant shared is not in the snapshot")
+		require.Contains(t, b.messagesOf(0, "snapshot", "restore", backup, "--keep-tokens=false", "--prune"), "token "+is.ID+" (prometheus) of tenant shared is not in the snapshot")
 		requireStatuses(401, 204)
 	})
 }
@@ -163,7 +163,8 @@ func TestARestorePredictsRefusalsWithTheTokensThatItKeeps(t *testing.T) {
 		b.cli(0, "settings", "set", "split_tenant_label=")
 		b.writesTeams(b.newTenantToken("shared", "--also", "a"), "", 204, "a")
 		require.Empty(t, b.messagesOf(0, "snapshot", "restore", backup, "--dry-run"))
-		require.Contains(t, b.messagesOf(0, "snapshot", "restore", backup, "--dry-run", "--prune"), "drop any series")
+		require.Empty(t, b.messagesOf(0, "snapshot", "restore", backup, "--dry-run", "--prune"))
+		require.Contains(t, b.messagesOf(0, "snapshot", "restore", backup, "--dry-run", "--prune", "--keep-tokens=false"), "drop any series")
 	})
 }
 
