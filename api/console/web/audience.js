@@ -30,17 +30,8 @@ const rewordings = {
   tenant_not_covered: (body) => `this link is for tenant ${body.namedTenant}, but your credential covers only ${body.coveredTenants}: sign in as ${body.namedTenant}`,
 }
 
-// Lists of queries and rules include the errors of other members. Releases up to 0.7.0 send them without causes.
-const olderWordings = {
-  incomplete: 'incomplete answer',
-  query_memory: 'not enough memory for this query',
-  cancelled_by_tenant: 'query was cancelled by tenant ',
-  cancelled_by_operator: 'query was cancelled by ',
-}
-const olderCauses = (text) => Object.keys(olderWordings).filter((cause) => text.includes(olderWordings[cause]))
-
 /** Returns the text to show for an error. causes are the node's codes for it, and body is the response. */
-export function errorText(text, causes = olderCauses(text), body = {}) {
+export function errorText(text, causes = [], body = {}) {
   const cause = forTenant && causes.find((c) => Object.hasOwn(rewordings, c))
   return cause ? rewordings[cause](body) : text
 }
