@@ -29,7 +29,7 @@ func TestTenants(t *testing.T) {
 
 		got := b.call("GET", "/tenants/a", "", 200)
 		want := fmt.Sprintf(`{"id":"a","state":"active","retention":"15d","future_window":"0s","limits":{"active_series":5,"exemplars":0},"ring":"default","version":%d,"created":`, out.Revision)
-		if !strings.HasPrefix(got.text, want) || !strings.Contains(got.text, `"created_by":"local"`) || !strings.Contains(got.text, `"changed_by":"local"}`) || got.header.Get("ETag") != r.header.Get("ETag") {
+		if !strings.HasPrefix(got.text, want) || !strings.Contains(got.text, `"created_by":"local"`) || !strings.Contains(got.text, `"changed_by":"local","fsync_since":"`) || got.header.Get("ETag") != r.header.Get("ETag") {
 			t.Errorf("tenant %s\nwant %s", got.text, want)
 		}
 		b.call("PUT", "/tenants/a", got.text, 200) // a GET response is a valid PUT body
