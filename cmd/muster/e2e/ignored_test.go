@@ -98,7 +98,14 @@ func TestTheWordDefaultResetsEveryTenantField(t *testing.T) {
 				b.cli(0, "tenant", "apply", "-f", yamlFile(t, "id: a\n"+text))
 				require.Equal(t, f.Default, b.shownFields("tenant", "show", "a")[shown], f.Path)
 			}
-			if f.Path != "state" && f.Path != "series_retention" { // tenant_defaults has neither field
+			switch f.Path {
+			case "state", "series_retention": // tenant_defaults has neither field
+			case "durability": // its default is stored in the settings
+				b.cli(0, "settings", "set", setting+"=write")
+				require.Equal(t, "write", b.shownFields("settings", "show")[setting])
+				b.cli(0, "settings", "set", setting+"=default")
+				require.Equal(t, "fsync", b.shownFields("settings", "show")[setting])
+			default:
 				b.cli(0, "settings", "set", setting+"="+value)
 				b.cli(0, "settings", "set", setting+"=default")
 				require.NotContains(t, b.shownFields("settings", "show"), "tenant_defaults."+shown)

@@ -49,7 +49,7 @@ func TestExportsAndCopiesAsTheManualSays(t *testing.T) {
 	withHistory(t, 1, func(t *testing.T, b *historyBed) {
 		dir := t.TempDir()
 		local := strings.NewReplacer(" team-a.blocks -", " "+dir+"/team-a.blocks -", " to team-a.blocks", " to "+dir+"/team-a.blocks", " renamed.blocks", " "+dir+"/renamed.blocks",
-			" team-a.token", " "+dir+"/team-a.token", "10.0.0.1:19291", b.nodes[0].cfg.Write)
+			" team-a.token", " "+dir+"/team-a.token", " muster-ca.pem", " "+dir+"/muster-ca.pem", "10.0.0.1:19291", b.nodes[0].cfg.Write)
 		b.cli(0, "tenant", "create", "team-a", "--out-of-order-window", "1d")
 		for _, age := range []time.Duration{3 * time.Hour, 0} {
 			b.write(0, "team-a", sample{labels.FromStrings("__name__", "up", "job", "=1+1"), time.Now().Add(-age).UnixMilli(), 1})
@@ -57,6 +57,7 @@ func TestExportsAndCopiesAsTheManualSays(t *testing.T) {
 		b.cli(0, "settings", "set", "tenant_auth=token")
 		b.awaitListing()
 		require.NoError(t, os.WriteFile(filepath.Join(dir, "team-a.token"), []byte(b.newTenantToken("team-a", "--access", "read")), 0o600))
+		require.NoError(t, os.WriteFile(filepath.Join(dir, "muster-ca.pem"), []byte(b.cli(0, "cert", "ca")), 0o600))
 		b.followGuide(local.Replace(readDoc(t, "docs/export.md")))
 		require.Contains(t, b.cli(0, "query", "-t", "shop", "-o", "csv", "count_over_time(up[1d])"), `,"'=1+1",2`)
 	})
