@@ -168,7 +168,7 @@ func (p hostSender) awaitDelivered() {
 		return err
 	})
 	testkit.Eventually(p.t, p.name+" has delivered", func() error {
-		if out, _ := p.run("n2", fmt.Sprintf("muster query -t team-a --time %s '%s'", at, query)); strings.TrimSpace(out) != fmt.Sprint("{} ", want) {
+		if out, _ := p.run("n2", fmt.Sprintf("muster query -t team-a --time %s '%s'", at, query)); strings.TrimSpace(out) != fmt.Sprint("{}  ", want) {
 			time.Sleep(time.Second)
 			return fmt.Errorf("got %q, want %d", out, want)
 		}
