@@ -35,7 +35,7 @@ const (
 var durableParts = []string{"one", "many", "slow"}
 
 func runOnSlowDisk(args []string) error {
-	cmd := exec.Command(args[0], args[1:]...) //nolint:noctx // signals stop the server
+	cmd := exec.Command(args[0], args[1:]...) //nolint:noctx,gosec // the benchmark passes its own command, and signals stop it
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	disk := slowdisk.Disk{Latency: 7 * time.Millisecond, PerSecond: 300}
 	return disk.Run(cmd)

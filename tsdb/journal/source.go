@@ -134,7 +134,7 @@ func appendFile(b []byte, path string, offset int64, limit int) (_ []byte, ok bo
 	if err != nil {
 		return nil, false
 	}
-	defer syscall.Close(fd) //nolint:errcheck // the file was only read
+	defer syscall.Close(fd)
 	for {
 		b = slices.Grow(b, readBytes)
 		n, err := syscall.Pread(fd, b[len(b):cap(b)], offset)

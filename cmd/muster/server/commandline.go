@@ -10,5 +10,5 @@ import (
 // --alertmanager.url can hold credentials.
 func serveProgramName(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	fmt.Fprint(w, os.Args[0])
+	fmt.Fprint(w, os.Args[0]) //nolint:gosec // the response is plain text
 }
