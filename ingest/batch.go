@@ -7,12 +7,13 @@ import (
 	"sync"
 	"time"
 
+	"github.com/prometheus/prometheus/model/labels"
+
 	"github.com/muster-metrics/muster/ingest/account"
 	"github.com/muster-metrics/muster/ingest/admit"
 	"github.com/muster-metrics/muster/ingest/gate"
 	"github.com/muster-metrics/muster/ingest/ha"
 	"github.com/muster-metrics/muster/ingest/pool"
-	"github.com/muster-metrics/muster/ingest/promtext"
 	"github.com/muster-metrics/muster/ingest/quorum"
 	"github.com/muster-metrics/muster/ingest/view"
 	"github.com/muster-metrics/muster/ingest/wire"
@@ -26,6 +27,14 @@ type batch struct {
 	frames  *pool.Buffer
 	memory  *gate.Reservation // nil if another batch holds the memory reservation
 	relabel bool              // whether the series still need relabelling; they are validated in that step
+	// extra holds the labels of extra_label, which are set in that step. added has the names of the labels that OTLP's
+	// series have only from cluster version 11 on.
+	extra labels.Labels
+	added []string
+	// isRenamed is true if the request's series may be active without those labels. The batches of its tenants then
+	// have former series.
+	isRenamed bool
+	former    *formerSeries
 	// metadata tracks the request's metric metadata that was not cached yet and must be stored.
 	metadata *metadataClaims
 	// sender is set for a remote write 1.0 request that the split label may distribute.
@@ -46,6 +55,9 @@ func newBatch(size int64, memory *gate.Reservation) *batch {
 // are still being sent to replicas hold their own references to the buffer of encoded series.
 func (b *batch) release() {
 	b.frames.Release()
+	if b.former != nil {
+		b.former.markers.release()
+	}
 	if b.metadata != nil {
 		b.metadata.release()
 	}
@@ -92,29 +104,41 @@ func (i *Ingester) decodeBatch(r *http.Request, tenant string, v *view.View, t v
 	defer body.Release()
 	q.Bytes = len(body.B)
 	if m.text != nil {
-		m.text.Now = v.Now(i.cfg.Now()).UnixMilli()
+		m.text.Now = i.arrivals.next(v.Now(i.cfg.Now()))
 		if m.compression == admit.Unnamed { // curl sends a compressed file without a Content-Encoding
 			m.compression = admit.DetectCompression(body.B)
 		}
+	} else if !v.SourceLabels {
+		m.extra = labels.EmptyLabels()
 	}
 	plain, memory, err := i.admission.Decode(r.Context(), tenant, m.compression, m.protocol.frames, body)
 	if err != nil {
 		return nil, err
 	}
 	defer plain.Release()
-	b, err := i.layOut(r.Context(), tenant, routingView{v, t}, m.protocol, int64(len(plain.B)), memory, func(lim wire.Limits, b *wire.Batch) error {
+	b, err := i.layOut(r.Context(), tenant, routingView{v, t}, m, int64(len(plain.B)), memory, func(lim wire.Limits, b *wire.Batch) error {
 		if m.otlp != nil {
-			return m.otlp.lay(r.Context(), plain.B, t, lim, b)
+			return m.otlp.lay(r.Context(), plain.B, routingView{v, t}, lim, b)
 		}
 		if m.text != nil {
-			return promtext.Lay(plain.B, *m.text, lim, b)
+			return layText(plain.B, *m.text, lim, b)
 		}
 		return m.protocol.walk(plain.B, lim, b)
 	})
 	if err != nil && m.text == nil {
 		return nil, admit.NotDecoded(plain.B, m.otlp != nil && m.otlp.json(), err)
 	}
-	return b, err
+	if err != nil {
+		return nil, err
+	}
+	if m.otlp != nil {
+		b.added = m.otlp.points.Added
+	}
+	if b.wire.Arrival != 0 {
+		i.arrivals.use(b.wire.Arrival)
+	}
+	b.isRenamed = m.text == nil && (len(b.added) > 0 || !b.extra.IsEmpty()) && renames(v, i.cfg.Now())
+	return b, nil
 }
 
 // layoutSlack is the number of bytes by which the encoded series of a request may exceed their
@@ -124,15 +148,16 @@ const layoutSlack = 1 << 20
 // layOut builds a batch by calling the walk callback, which encodes the series of a request for the
 // replicas. The size argument is the size of the decompressed body. The batch takes over the body's
 // memory reservation.
-func (i *Ingester) layOut(ctx context.Context, tenant string, by routingView, f protocol, size int64, memory *gate.Reservation, walk func(wire.Limits, *wire.Batch) error) (*batch, error) {
+func (i *Ingester) layOut(ctx context.Context, tenant string, by routingView, m bodyFormat, size int64, memory *gate.Reservation, walk func(wire.Limits, *wire.Batch) error) (*batch, error) {
 	core, err := i.admission.Cores.Reserve(ctx, tenant, 1)
 	if err != nil {
 		memory.Release()
 		return nil, err
 	}
 	defer core.Release()
-	v, t := by.view, by.tenant
+	v, t, f := by.view, by.tenant, m.protocol
 	b := newBatch(f.frames(size), memory)
+	b.extra = m.extra
 	lim := i.limits(v, tenant, t)
 	// Limit the size of the encoded series. A remote write 1.0 request stays far below this limit if its
 	// samples have timestamps and values.
@@ -141,7 +166,8 @@ func (i *Ingester) layOut(ctx context.Context, tenant string, by routingView, f 
 		lim.Grow = func(n int) (int, error) { return n, i.growBatch(b, n) }
 	}
 	if !lim.SamplesOnly {
-		if f == remoteWrite1 && v.SharedSender != nil {
+		lim.SplitValue = m.extra.Get(v.SplitLabel)
+		if f == remoteWrite1 && v.SharedSender != nil && lim.SplitValue == "" {
 			if token, shared := v.SharedSender(ctx, tenant); shared {
 				b.sender = splitmeta.Sender{Tenant: tenant, Token: token}
 			}
@@ -155,7 +181,7 @@ func (i *Ingester) layOut(ctx context.Context, tenant string, by routingView, f 
 			return b.metadata.claim(m)
 		}
 	}
-	if b.relabel = v.Relabels(t); b.relabel {
+	if b.relabel = v.Relabels(t) || !m.extra.IsEmpty() || f == otlpMetrics && renames(v, i.cfg.Now()); b.relabel {
 		oldest, newest := lim.MinTime, lim.MaxTime
 		lim = lim.WithoutSeriesLimits()
 		if f == otlpMetrics {
@@ -177,9 +203,13 @@ func (i *Ingester) layOut(ctx context.Context, tenant string, by routingView, f 
 // growBatch reserves n more bytes of memory for a batch.
 func (i *Ingester) growBatch(b *batch, n int) error {
 	if int64(n) > i.cfg.MaxDecodedBytes || b.memory.Size()+int64(n) > b.memory.Most() { // the request can never fit in memory, so a retry would not help
-		return admit.Refusef(http.StatusRequestEntityTooLarge, "request too large: its decoded series need more than %d bytes; send smaller requests", b.memory.Size())
+		return seriesTooLarge(b)
 	}
 	return b.memory.Grow(int64(n))
+}
+
+func seriesTooLarge(b *batch) error {
+	return admit.Refusef(http.StatusRequestEntityTooLarge, "request too large: its decoded series need more than %d bytes; send smaller requests", b.memory.Size())
 }
 
 // wantedStarts returns a function that reports whether a series' start timestamp must be sent to

@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/prometheus/prometheus/model/labels"
+
 	"github.com/muster-metrics/muster/ingest/account"
 	"github.com/muster-metrics/muster/ingest/admit"
 	"github.com/muster-metrics/muster/ingest/promtext"
@@ -18,6 +20,7 @@ type bodyFormat struct {
 	compression admit.Compression
 	otlp        *otlpRequest      // nil unless this is an OTLP request
 	text        *promtext.Options // nil unless the protocol is textFormat
+	extra       labels.Labels     // from the URL's extra_label
 	// victoria is true for vmagent and other senders that use the VictoriaMetrics
 	// protocol. They retry a request until the status is 2xx, 400, 409 or 415.
 	victoria bool

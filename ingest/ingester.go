@@ -49,6 +49,7 @@ type Ingester struct {
 	metadata       *metadataCache     // recently stored metadata
 	written        writtenCache
 	records        recordWrites
+	arrivals       arrivalClock
 
 	life context.Context // cancelled by Close
 	end  context.CancelFunc
@@ -106,7 +107,7 @@ func (i *Ingester) ServeOTLP(w http.ResponseWriter, r *http.Request, tenant stri
 
 // ServeText serves a write in Prometheus' text format or OpenMetrics of an authenticated tenant.
 func (i *Ingester) ServeText(w http.ResponseWriter, r *http.Request, tenant string) {
-	i.serve(w, r, tenant, func(h http.Header) (bodyFormat, error) { return textBodyFormat(h, r.URL.RawQuery) })
+	i.serve(w, r, tenant, textBodyFormat)
 }
 
 // RegisterReplication registers the gRPC service that stores shares from other nodes. The caller

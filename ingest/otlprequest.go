@@ -12,7 +12,6 @@ import (
 	"github.com/muster-metrics/muster/ingest/account"
 	"github.com/muster-metrics/muster/ingest/admit"
 	"github.com/muster-metrics/muster/ingest/otlp"
-	"github.com/muster-metrics/muster/ingest/view"
 	"github.com/muster-metrics/muster/ingest/wire"
 )
 
@@ -60,7 +59,7 @@ func (e *otlpRequest) bodyFormat(h http.Header) (bodyFormat, error) {
 
 // lay reserves the memory needed to decode a decompressed OTLP body, then converts its data points
 // to series and adds them to the batch b.
-func (e *otlpRequest) lay(ctx context.Context, body []byte, t view.Tenant, lim wire.Limits, b *wire.Batch) error {
+func (e *otlpRequest) lay(ctx context.Context, body []byte, by routingView, lim wire.Limits, b *wire.Batch) error {
 	size, err := otlp.Measure(body, e.json())
 	if err != nil {
 		return err
@@ -68,7 +67,8 @@ func (e *otlpRequest) lay(ctx context.Context, body []byte, t view.Tenant, lim w
 	if _, err := lim.Grow(int(size)); err != nil {
 		return err
 	}
-	points, warnings, err := otlp.Lay(ctx, body, e.json(), otlp.Promoted{Attributes: t.Promoted, Scopes: t.PromoteScopes}, lim, b)
+	promoted := otlp.Promoted{Attributes: by.tenant.Promoted, Scopes: by.tenant.PromoteScopes, Sources: by.view.SourceLabels, SplitLabel: by.view.SplitLabel}
+	points, warnings, err := otlp.Lay(ctx, body, e.json(), promoted, lim, b)
 	if err != nil {
 		return err
 	}
@@ -107,28 +107,15 @@ func (e *otlpRequest) answer(out *account.Result, status int, text string) (int,
 
 // warning returns the message for a request whose data would give wrong query results, or "".
 func (e *otlpRequest) warning() string {
-	text := e.resourceWarning()
+	text := ""
 	if e.points.MergedScopes != "" {
 		text += fmt.Sprintf("; different scopes are merged into the same series of %q: set the tenant's otlp.promote_scope_metadata", e.points.MergedScopes)
 	}
 	if e.points.Delta != "" {
-		text += fmt.Sprintf("; metrics such as %q have delta temporality, so rate and increase give wrong results: "+
+		text += fmt.Sprintf("; metrics such as %q have delta temporality, so rate and increase cannot be used: "+
 			"send cumulative data, for example with the collector's deltatocumulative processor, or query with sum_over_time", e.points.Delta)
 	}
 	return strings.TrimPrefix(text, "; ")
-}
-
-// resourceWarning returns the message for a request whose resources can be merged with others, or "".
-func (e *otlpRequest) resourceWarning() string {
-	if len(e.points.Unpromoted)+len(e.points.Overridden) == 0 {
-		return ""
-	}
-	if len(e.points.Unpromoted) == 0 {
-		return "resources that differ only in " + strings.Join(e.points.Overridden, " or ") + " are merged into the same series, " +
-			"because data points have their own value for the promoted attribute: set the resource attribute service.instance.id"
-	}
-	return "resources that differ only in " + strings.Join(e.points.Unpromoted, " or ") + " are merged into the same series: " +
-		"set the resource attribute service.instance.id, or add " + strings.Join(e.points.Unpromoted, ", ") + " to the tenant's otlp.promote_resource_attributes"
 }
 
 // recordWarnings records the causes of a request's warning for the cluster status.
@@ -139,9 +126,6 @@ func (e *otlpRequest) recordWarnings(a *account.Account, q *account.Request) {
 	tenant := q.Tenant
 	if !q.Known {
 		tenant = ""
-	}
-	if len(e.points.Unpromoted) > 0 {
-		a.Unpromoted(tenant, e.points.Unpromoted)
 	}
 	a.Misleading(tenant, e.points.Delta, e.points.MergedScopes)
 }

@@ -35,7 +35,7 @@ type tenantPart struct {
 // The home argument is the tenant that sent the request, and the routingView holds that tenant's
 // settings.
 func (i *Ingester) writeRelabeled(ctx context.Context, home string, by routingView, b *batch, repeat bool) (*account.Result, error) {
-	split, err := relabel.New(b.wire, home, by.view.SplitLabel, by.view.KeepsSplitLabel)
+	split, err := relabel.New(b.wire, home, relabel.Options{SplitLabel: by.view.SplitLabel, KeepsLabel: by.view.KeepsSplitLabel, Extra: b.extra, Added: b.added})
 	if err != nil {
 		return nil, err
 	}
@@ -50,19 +50,26 @@ func (i *Ingester) writeRelabeled(ctx context.Context, home string, by routingVi
 	defer releaseParts(parts)
 	for _, p := range parts {
 		if p.Err == nil && p.Bytes > 0 {
-			p.batch = newBatch(int64(p.Bytes), nil)
-			p.Batch = p.batch.wire
+			p.prepare(b)
 		}
 	}
 	core, err := i.admission.Cores.Reserve(ctx, home, 1)
 	if err != nil {
 		return nil, err
 	}
+	var grown int64
+	grow := func(int) (int, error) {
+		grown += layoutSlack
+		if grown > i.cfg.MaxDecodedBytes {
+			return 0, seriesTooLarge(b)
+		}
+		return layoutSlack, i.growBatch(b, layoutSlack)
+	}
 	split.Apply(func(k int) (wire.Limits, []*promrelabel.Config) {
 		p := parts[k]
 		lim := i.limits(p.view, p.Tenant, p.tenant)
 		lim.Bytes = 2*p.Bytes + layoutSlack
-		lim.Grow = func(int) (int, error) { return layoutSlack, i.growBatch(b, layoutSlack) }
+		lim.Grow = grow
 		return lim, p.tenant.Relabel
 	})
 	core.Release()
@@ -70,7 +77,7 @@ func (i *Ingester) writeRelabeled(ctx context.Context, home string, by routingVi
 	var running sync.WaitGroup
 	for _, p := range parts {
 		if p.batch != nil {
-			p.batch.frames.B = p.Batch.Frames
+			p.finish()
 		}
 		if p.Err == nil && p.batch != nil && !p.tenant.IsNew() {
 			running.Go(func() {
@@ -83,6 +90,26 @@ func (i *Ingester) writeRelabeled(ctx context.Context, home string, by routingVi
 		i.recordWritten(ctx, b.sender, split, parts)
 	}
 	return i.splitResult(split, parts, b, by.view.SplitLabel != ""), nil
+}
+
+// prepare creates the batches that Split.Apply fills with the series of a request.
+func (p *tenantPart) prepare(request *batch) {
+	p.batch = newBatch(int64(p.Bytes), nil)
+	p.Batch = p.batch.wire
+	p.Batch.Arrival = request.wire.Arrival
+	if request.isRenamed {
+		p.batch.former = &formerSeries{markers: newBatch(0, nil)}
+		p.Markers = p.batch.former.markers.wire
+	}
+}
+
+// finish takes the results of Split.Apply.
+func (p *tenantPart) finish() {
+	p.batch.frames.B = p.Batch.Frames
+	if former := p.batch.former; former != nil {
+		former.markers.frames.B = p.Markers.Frames
+		former.successors = p.Successors
+	}
 }
 
 func releaseParts(parts []*tenantPart) {

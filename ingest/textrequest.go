@@ -2,20 +2,18 @@ package ingest
 
 import (
 	"net/http"
-	"net/url"
 	"strings"
-	"unicode/utf8"
+	"sync"
+	"time"
 
 	"github.com/muster-metrics/muster/ingest/admit"
 	"github.com/muster-metrics/muster/ingest/promtext"
+	"github.com/muster-metrics/muster/ingest/wire"
 )
-
-// extraLabelParameter is VictoriaMetrics' name of the parameter that sets a label on every series.
-const extraLabelParameter = "extra_label"
 
 // textBodyFormat returns the format of a request in Prometheus' text format or OpenMetrics. It
 // accepts nearly every content type, because curl and HTTP libraries label any body as a form.
-func textBodyFormat(h http.Header, query string) (bodyFormat, error) {
+func textBodyFormat(h http.Header) (bodyFormat, error) {
 	m := bodyFormat{protocol: textFormat, text: &promtext.Options{}}
 	kind, _, _ := strings.Cut(strings.ToLower(h.Get("Content-Type")), ";")
 	switch kind = strings.TrimSpace(kind); {
@@ -31,33 +29,53 @@ func textBodyFormat(h http.Header, query string) (bodyFormat, error) {
 		return m, unsupported("unsupported content encoding %q: want gzip, zstd or none", named)
 	}
 	m.compression = compression
-	var err error
-	m.text.Extra, err = parseExtraLabels(query)
-	return m, err
+	return m, nil
 }
 
-// parseExtraLabels returns the labels in a URL's query. As in VictoriaMetrics, the last value of a
-// name wins, and an empty value has no effect. Every other parameter is refused, because ignoring a
-// misspelled name or VictoriaMetrics' timestamp parameter would store wrong samples.
-func parseExtraLabels(query string) (map[string]string, error) {
-	params, err := url.ParseQuery(query)
-	if err != nil {
-		return nil, admit.Refusef(http.StatusBadRequest, "invalid URL parameters: %v; percent-encode their values", err)
-	}
-	for name := range params {
-		if name != extraLabelParameter {
-			return nil, admit.Refusef(http.StatusBadRequest, "unknown parameter %.80q: want only extra_label=NAME=VALUE", name)
+// layText converts a decompressed text body. The parser first uses the part of the request's reservation that the
+// series of ordinary lines leave, because a large request cannot reserve more.
+func layText(body []byte, o promtext.Options, lim wire.Limits, b *wire.Batch) error {
+	spare := layoutSlack + len(body)
+	grow := lim.Grow
+	lim.Grow = func(n int) (int, error) {
+		if n > spare {
+			return grow(n)
 		}
+		spare -= n
+		return n, nil
 	}
-	extra := map[string]string{}
-	for _, pair := range params[extraLabelParameter] {
-		name, value, ok := strings.Cut(pair, "=")
-		if !ok || name == "" || !utf8.ValidString(pair) {
-			return nil, admit.Refusef(http.StatusBadRequest, "invalid extra_label %.80q: want NAME=VALUE in UTF-8", pair)
-		}
-		if value != "" {
-			extra[name] = value
-		}
+	return promtext.Lay(body, o, lim, b)
+}
+
+// maxClockStep is the largest backward step of the cluster's time across which an arrivalClock keeps its order.
+const maxClockStep = time.Minute
+
+// An arrivalClock provides the timestamp for lines that have none. A request gets a later timestamp than all requests
+// that were answered before it began. The zero value is ready to use.
+type arrivalClock struct {
+	mu   sync.Mutex
+	used int64 // the latest timestamp of a decoded request, in Unix milliseconds
+}
+
+// next returns a timestamp. If the current millisecond is used, it waits for the next, so that timestamps cannot run
+// ahead of the clock.
+func (c *arrivalClock) next(now time.Time) int64 {
+	c.mu.Lock()
+	used := c.used
+	c.mu.Unlock()
+	ahead := time.UnixMilli(used + 1).Sub(now)
+	if ahead <= 0 || ahead > maxClockStep {
+		return now.UnixMilli()
 	}
-	return extra, nil
+	time.Sleep(min(ahead, time.Millisecond))
+	return used + 1
+}
+
+// use records that a request has lines with a result of next.
+func (c *arrivalClock) use(at int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if at > c.used || c.used-at > maxClockStep.Milliseconds() {
+		c.used = at
+	}
 }

@@ -157,7 +157,7 @@ func (i *Ingester) writeForwarded(ctx context.Context, p *storepb.RawTenantTuple
 	if err != nil {
 		return nil, err
 	}
-	b, err := i.layOut(ctx, p.Tenant, routingView{v, t}, remoteWrite1, size, memory, func(lim wire.Limits, b *wire.Batch) error {
+	b, err := i.layOut(ctx, p.Tenant, routingView{v, t}, bodyFormat{protocol: remoteWrite1}, size, memory, func(lim wire.Limits, b *wire.Batch) error {
 		return wire.WalkSeries(p.Timeseries, lim, b)
 	})
 	if err != nil {

@@ -25,6 +25,9 @@ func (i *Ingester) serve(w http.ResponseWriter, r *http.Request, tenant string, 
 	q := account.Request{Source: account.SourceOf(r, tenant)}
 	r, end := i.tracer.Request(r, tenant)
 	m, formatErr := readFormat(r.Header)
+	if formatErr == nil {
+		m.extra, formatErr = parseParameters(r.URL.RawQuery, m.protocol)
+	}
 	q.Protocol = m.protocol.String()
 	status, text, err := i.receive(w, r, tenant, m, formatErr, &q)
 	if err != nil { // the whole request failed, and none of its samples were stored
@@ -157,6 +160,9 @@ func (i *Ingester) write(ctx context.Context, tenant string, by routingView, b *
 		return nil, err
 	}
 	req.Senders, req.Deferred = verdict.Senders, i.acceptLate(ctx, b.wire.Oldest)
+	if b.former != nil && req.Deferred == nil {
+		req.Active = i.endFormer(ctx, req, b.former)
+	}
 	r := i.writer.Write(ctx, req)
 	i.reportResult(tenant, b.wire.Newest, r)
 	verdict.AddTo(r)

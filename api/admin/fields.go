@@ -118,6 +118,7 @@ func DefaultSettings() (map[string]string, error) {
 	initial := state.DefaultSettings()
 	initial.History = state.HistoryManage
 	state.SetInitialSampleWait(initial)
+	state.SetInitialSources(initial)
 	state.SetSafeDefaults(initial, state.LoopbackNetworks())
 	created, result := state.EmptyState().Apply(1, &clusterpb.Command{Change: &clusterpb.Command_Init{Init: &clusterpb.InitCluster{
 		Name: "new", Id: strings.Repeat("0", 32), ClusterVersion: state.NewestVersion, Settings: initial,

@@ -58,14 +58,6 @@ func (o *rulesObject) options(prefix string) (*clusterpb.RuleOptions, error) {
 	return out, nil
 }
 
-// keepSampleWait adds the current rules.max_sample_wait to the initial tenant defaults, because its initial value
-// depends on the release that created the cluster.
-func keepSampleWait(old, next *clusterpb.Settings) {
-	if was := old.GetTenantDefaults().GetRules(); was != nil && was.MaxSampleWaitMs != nil {
-		next.TenantDefaults.Rules = &clusterpb.RuleOptions{MaxSampleWaitMs: was.MaxSampleWaitMs}
-	}
-}
-
 func externalLabels(values map[string]string) *clusterpb.ExternalLabels {
 	out := &clusterpb.ExternalLabels{}
 	for _, name := range slices.Sorted(maps.Keys(values)) {

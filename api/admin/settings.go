@@ -115,7 +115,7 @@ func (a *clusterAPI) putSettings(r *http.Request) (change, error) {
 		return change{}, err
 	}
 	if o.TenantDefaults == nil {
-		keepSampleWait(a.node.State().Settings(), s)
+		keepInitialDefaults(a.node.State().Settings(), s)
 	}
 	now, err := a.skipsRetentionDelay(r)
 	if err != nil {
@@ -126,6 +126,21 @@ func (a *clusterAPI) putSettings(r *http.Request) (change, error) {
 		return append(a.senderWarnings(r.Context(), st, next), a.settingsWarnings(st, next, o)...)
 	}
 	return change{command: cmd, current: showSettings, answer: a.putAnswer(r, cmd, "", warn)}, nil
+}
+
+// keepInitialDefaults adds to the initial tenant defaults the current values of the fields whose initial values depend
+// on the release that created the cluster.
+func keepInitialDefaults(old, next *clusterpb.Settings) {
+	was := old.GetTenantDefaults()
+	if r := was.GetRules(); r != nil && r.MaxSampleWaitMs != nil {
+		next.TenantDefaults.Rules = &clusterpb.RuleOptions{MaxSampleWaitMs: r.MaxSampleWaitMs}
+	}
+	if h := was.GetHa(); h != nil && h.GetEnabled() {
+		next.TenantDefaults.Ha = &clusterpb.HAOptions{Enabled: h.Enabled}
+	}
+	if o := was.GetOtlp(); o.GetPromoteScopeMetadata() {
+		next.TenantDefaults.Otlp = &clusterpb.OTLPOptions{PromoteScopeMetadata: o.PromoteScopeMetadata, InheritsAttributes: true}
+	}
 }
 
 func (o settingsObject) settings() (*clusterpb.Settings, error) {

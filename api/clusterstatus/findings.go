@@ -25,7 +25,6 @@ func (o *Status) addFindings(in StatusInputs, sure []*clusterpb.Health) {
 	o.addLosses(healths)
 	o.addUntrusted(st, healths)
 	o.addServedCertificates(healths, in.Now)
-	o.addUnpromoted(st, healths)
 	o.addDeltas(healths)
 	o.addMergedScopes(st, healths)
 	o.addExternalLabels(st, healths)

@@ -3,46 +3,10 @@ package clusterstatus
 import (
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
-
-// addUnpromoted warns about tenants whose OTLP resources can be merged into the same series. It
-// ignores attributes that have been promoted since a node reported them.
-func (o *Status) addUnpromoted(st *state.State, healths []*clusterpb.Health) {
-	promoted := func(id string) []string { return st.TenantConfig(st.Tenant(id)).PromotedAttributes }
-	missing := map[string][]string{}
-	for _, h := range healths {
-		if !alive(h) {
-			continue
-		}
-		for _, r := range h.GetReport().GetUnpromotedAttributes() {
-			id := r.GetTenant()
-			for _, name := range r.GetAttributes() {
-				if !slices.Contains(promoted(id), name) && !slices.Contains(missing[id], name) {
-					missing[id] = append(missing[id], name)
-				}
-			}
-		}
-	}
-	for i, id := range slices.Sorted(maps.Keys(missing)) {
-		if i == maxNamedTenants {
-			o.warn(alarmOTLP, nil, "OTLP resources of more tenants can be merged; those tenants are listed once the first %d are corrected", maxNamedTenants)
-			return
-		}
-		slices.Sort(missing[id])
-		all := strings.Join(slices.Concat(promoted(id), missing[id]), ",")
-		command := "muster tenant set " + id + " --promote-resource-attributes " + all
-		if id == "" {
-			command = "muster settings set tenant_defaults.otlp.promote_resource_attributes=" + all
-		}
-		o.warn(alarmOTLP, []Step{{When: "promotes the attributes to labels", Command: command}},
-			"%s: OTLP resources that differ only in %s are merged into the same series, because they have no service.instance.id; add %s to otlp.promote_resource_attributes",
-			otlpSubject(id), strings.Join(missing[id], " or "), strings.Join(missing[id], ", "))
-	}
-}
 
 // otlpSubject names the tenant of a report about OTLP data.
 func otlpSubject(id string) string {
@@ -74,7 +38,7 @@ func (o *Status) addDeltas(healths []*clusterpb.Health) {
 			o.warn(alarmOTLP, nil, "more tenants send OTLP deltas; they are listed once the first %d are corrected", maxNamedTenants)
 			return
 		}
-		o.warn(alarmOTLP, nil, "%s: OTLP metrics such as %q have delta temporality, so rate and increase give wrong results; "+
+		o.warn(alarmOTLP, nil, "%s: OTLP metrics such as %q have delta temporality, so rate and increase cannot be used; "+
 			"send cumulative data, for example with the collector's deltatocumulative processor, or query with sum_over_time", otlpSubject(id), examples[id])
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/muster-metrics/muster/api/prom/estimate"
+	"github.com/muster-metrics/muster/proto/temporality"
 	"github.com/muster-metrics/muster/tsdb/dedup"
 )
 
@@ -74,7 +75,7 @@ func (r *reducer) reduceLabels(ls labels.Labels) labels.Labels {
 	r.dropped = r.dropped[:0]
 	ls.Range(func(l labels.Label) {
 		_, needed := slices.BinarySearch(r.Labels, l.Name)
-		if needed || schema.IsMetadataLabel(l.Name) || strings.HasSuffix(l.Name, r.tenantLabel) {
+		if needed || l.Name == temporality.Label || schema.IsMetadataLabel(l.Name) || strings.HasSuffix(l.Name, r.tenantLabel) {
 			r.builder.Add(l.Name, l.Value)
 			return
 		}

@@ -37,7 +37,7 @@ func (t *Authenticator) authorize(r *http.Request, route route) (identity, *refu
 
 // checkOrigin refuses untrusted clients and foreign web pages. An untrusted sender gets 503, so that it keeps its samples.
 func (t *Authenticator) checkOrigin(r *http.Request, client trust.Client, route route) *refusal {
-	if !route.readOnly && fromForeignPage(r) {
+	if !route.readOnly && fromForeignPage(r, route.writes) {
 		return refuse(http.StatusForbidden, "a foreign web page may not change anything; if this is the node's own page, make the proxy forward the Host header")
 	}
 	untrusted := t.trust.Admit(client)
@@ -57,6 +57,9 @@ var crossOrigin = http.NewCrossOriginProtection()
 //
 // A page can add the console's header or a bearer token only after a preflight request, which only query routes accept.
 // Such requests are therefore admitted even if a proxy has replaced their Host header.
-func fromForeignPage(r *http.Request) bool {
+func fromForeignPage(r *http.Request, writes bool) bool {
+	if writes && r.Method == http.MethodGet { // the check admits every GET
+		r = &http.Request{Method: http.MethodPost, URL: r.URL, Host: r.Host, Header: r.Header}
+	}
 	return crossOrigin.Check(r) != nil && r.Header.Get(consoleHeader) == "" && !strings.HasPrefix(r.Header.Get("Authorization"), "Bearer ")
 }

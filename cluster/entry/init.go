@@ -158,6 +158,9 @@ func (f *Formation) PrepareInit(r InitRequest) (*NewCluster, *clusterpb.Command,
 	if f.Raft.FSM.Versions.Newest >= uint32(state.SafeDefaults) {
 		state.SetSafeDefaults(r.Settings, f.trustedNetworks(r, state.LoopbackNetworks()))
 	}
+	if f.Raft.FSM.Versions.Newest >= uint32(state.SourceLabels) {
+		state.SetInitialSources(r.Settings)
+	}
 	if r.JoinTokens == 0 {
 		r.JoinTokens = max(int(r.ReplicationFactor)-1, 2)
 	}

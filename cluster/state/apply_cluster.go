@@ -98,6 +98,9 @@ func raiseVersion(e *edit, c *clusterpb.RaiseVersion) (uint64, *clusterpb.Refusa
 		})
 		e.recordAllWindows()
 	}
+	if from < uint32(SourceLabels) && e.next.Supports(SourceLabels) {
+		e.setCluster(func(cl *clusterpb.Cluster) { cl.SourceLabelsMs = e.timeMs })
+	}
 	if from < uint32(SafeDefaults) && e.next.Supports(SafeDefaults) {
 		if r := upgradeSettings(e, c.GetTrustedNetworks()); r != nil {
 			return 0, r

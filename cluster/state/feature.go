@@ -157,6 +157,8 @@ const (
 	Journal Feature = 11
 	// SafeDefaults enables the setting trusted_networks, and makes fsync the default durability.
 	SafeDefaults Feature = 11
+	// SourceLabels gives series the labels that keep their sources apart. An older node would write them without.
+	SourceLabels Feature = 11
 )
 
 // Supports reports whether the cluster version enables the feature.

@@ -35,6 +35,16 @@ func checkOTLP(prefix string, o *clusterpb.OTLPOptions) *clusterpb.Refusal {
 	return nil
 }
 
+// SetInitialSources makes a new cluster deduplicate pairs of senders and keep OTLP scopes apart, unless its settings say
+// otherwise. The built-in defaults do neither, so that an upgrade does not change the series.
+func SetInitialSources(s *clusterpb.Settings) {
+	defaults := cmp.Or(s.GetTenantDefaults(), DefaultSettings().GetTenantDefaults())
+	defaults.Ha = cmp.Or(defaults.GetHa(), &clusterpb.HAOptions{Enabled: new(true)})
+	defaults.Otlp = cmp.Or(defaults.GetOtlp(), &clusterpb.OTLPOptions{InheritsAttributes: true})
+	defaults.Otlp.PromoteScopeMetadata = cmp.Or(scopeOption(defaults), new(true))
+	s.TenantDefaults = defaults
+}
+
 // scopeOption returns the field otlp.promote_scope_metadata, or nil if it is not set.
 func scopeOption(s *clusterpb.TenantSpec) *bool {
 	if s.GetOtlp() == nil {

@@ -38,9 +38,8 @@ type Account struct {
 	senders  *senderTable
 	totals   totals
 
-	unpromoted unpromotedLog
-	deltas     exampleLog
-	scopes     exampleLog
+	deltas exampleLog
+	scopes exampleLog
 }
 
 // New returns an empty Account; reg may be nil.

@@ -10,6 +10,10 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
+// exampleAge is how long a metric is reported after its last request. It covers several export intervals, which are
+// one minute by default.
+const exampleAge = 5 * time.Minute
+
 // exampleLog holds each tenant's latest example of a metric. The zero value is empty.
 type exampleLog struct {
 	mu      sync.Mutex
@@ -38,7 +42,7 @@ func (l *exampleLog) add(tenant, metric string, now time.Time) {
 func (l *exampleLog) recent(most int, now time.Time) (out []*clusterpb.TenantMetric) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	maps.DeleteFunc(l.tenants, func(_ string, m exampleMetric) bool { return now.Sub(m.seen) > unpromotedAge })
+	maps.DeleteFunc(l.tenants, func(_ string, m exampleMetric) bool { return now.Sub(m.seen) > exampleAge })
 	tenants := slices.Sorted(maps.Keys(l.tenants))
 	for _, tenant := range tenants[:min(len(tenants), most)] {
 		out = append(out, &clusterpb.TenantMetric{Tenant: tenant, Metric: l.tenants[tenant].name})

@@ -3,11 +3,12 @@
 // package sendergroup.
 //
 // The replica label is removed from series during decoding (wire.Grouping). Each sample is then
-// handled in one of four ways:
+// handled in one of five ways:
 //
 //	covered by another sender's samples                      acknowledged, not stored
 //	from the preferred sender, or a group without one yet    stored immediately
 //	from a standby, older than the tenant's failover time    stored
+//	from a standby, without a timestamp                      stored
 //	from a standby, more recent                              waits: the response is 503
 //
 // A sample is covered if a quorum of its series' replicas has samples from another sender that

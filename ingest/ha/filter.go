@@ -210,7 +210,9 @@ func (f *Filter) judge(ctx context.Context, r quorum.Request, senders []sender, 
 			}
 			t, marker := frame.Scrape()
 			var left time.Duration
-			if who.group != nil && (!marker || outcome != peerpb.Outcome_SENDER_ABSENT) { // a stale marker is not held back if all senders have ended the series
+			isEnded := marker && outcome == peerpb.Outcome_SENDER_ABSENT // by all senders
+			isStamped := b.Arrival != 0 && t == b.Arrival                // a retry would be a new sample
+			if who.group != nil && !isEnded && !isStamped {
 				left = waitFor(outcome, who.returns, now.Sub(time.UnixMilli(t)), failover)
 			}
 			v.kept[int(s.First)+k] = outcome != peerpb.Outcome_STORED && left <= 0

@@ -9,8 +9,8 @@
 // the filter first removes and counts such data points. Points maps each sample back to its data
 // point, because an OTLP response counts rejected data points.
 //
-// A resource's series are identified only by job, instance and the promoted attributes. The filter
-// reports the attributes that must also be promoted to keep resources apart (resource.go).
+// A resource's series are identified by job, instance and the promoted attributes. For a resource without an instance,
+// the filter chooses the attributes that keep it apart from others (resource.go). It also marks the points of deltas.
 //
 // A small body can decode to a hundred times its size, and can nest deeply. Measure detects both
 // before anything is decoded.

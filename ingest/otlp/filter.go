@@ -10,6 +10,7 @@ import (
 	"go.opentelemetry.io/collector/pdata/pmetric"
 
 	"github.com/muster-metrics/muster/ingest/wire"
+	"github.com/muster-metrics/muster/proto/temporality"
 )
 
 // maxAttributes is the maximum number of attributes in one set. The converter joins the values of
@@ -29,19 +30,20 @@ type filter struct {
 	labels otlptranslator.LabelNamer
 	err    error // set if the request exceeds a limit
 
-	collisions    collisionCheck
-	promoteScopes bool
+	sources sources
 }
 
 func newFilter(lim wire.Limits, l *wire.Layout, b *wire.Batch, p *Points, promoted Promoted) *filter {
-	return &filter{
-		lim: lim, layout: l, batch: b, points: p, collisions: collisionCheck{promoted: promoted.Attributes}, promoteScopes: promoted.Scopes,
+	f := &filter{
+		lim: lim, layout: l, batch: b, points: p,
 		names: otlptranslator.MetricNamer{WithMetricSuffixes: settings.AddMetricSuffixes},
 		labels: otlptranslator.LabelNamer{
 			UnderscoreLabelSanitization: settings.LabelNameUnderscoreSanitization, //nolint:staticcheck // deprecated, but the OTLP converter uses it too
 			PreserveMultipleUnderscores: settings.LabelNamePreserveMultipleUnderscores,
 		},
 	}
+	f.sources = sources{Promoted: promoted, namer: f.labels, added: map[string]bool{}, current: map[string]*sourceAttribute{}}
+	return f
 }
 
 // apply removes invalid data points from md. An error means that the request exceeds a limit.
@@ -53,6 +55,7 @@ func (s *filter) apply(md pmetric.Metrics) error {
 		for j := range scopes.Len() {
 			s.scope(scopes.At(j))
 		}
+		s.sources.endResource()
 	}
 	return s.err
 }
@@ -61,23 +64,22 @@ func (s *filter) apply(md pmetric.Metrics) error {
 var identifying = map[string]bool{"service.name": true, "service.namespace": true, "service.instance.id": true}
 
 // resource validates the attributes of a resource. If they cannot be converted to labels, it keeps
-// only the identifying and the promoted attributes, so that the resource keeps its own series.
+// only the identifying, distinguishing and promoted attributes, so that the resource keeps its own series.
 func (s *filter) resource(attributes pcommon.Map) {
-	reason, ok := s.attributes(attributes)
-	s.collisions.resource(attributes)
-	if ok {
-		return
+	if reason, ok := s.attributes(attributes); !ok {
+		s.refuse(reason, 0, 1, targetInfo, attributes)
+		attributes.RemoveIf(func(name string, _ pcommon.Value) bool {
+			isSource := s.sources.Sources && slices.Contains(distinguishing, name)
+			return !identifying[name] && !isSource && !slices.Contains(s.sources.Attributes, name)
+		})
 	}
-	s.refuse(reason, 0, 1, targetInfo, attributes)
-	attributes.RemoveIf(func(name string, _ pcommon.Value) bool {
-		return !identifying[name] && !slices.Contains(s.collisions.promoted, name)
-	})
+	s.sources.resource(attributes)
 }
 
 // scope removes the invalid data points of a scope, and the metrics that become empty.
 func (s *filter) scope(sm pmetric.ScopeMetrics) {
 	reason, ok := wire.Reason(0), true
-	if s.promoteScopes {
+	if s.sources.Scopes {
 		reason, ok = checkScopeLabels(sm)
 	}
 	sm.Metrics().RemoveIf(func(m pmetric.Metric) bool {
@@ -95,18 +97,23 @@ func (s *filter) metric(m pmetric.Metric, every wire.Reason, ok bool) int {
 	if ok {
 		every, ok = s.checkMetric(m)
 	}
+	marksDeltas := s.sources.Sources && temporalityOf(m) == pmetric.AggregationTemporalityDelta
 	drop := func(p dataPoint, samples int) bool {
 		reason, good := every, ok
 		if good {
 			reason, good = s.checkPoint(p)
 		}
-		if good {
-			s.collisions.point(p)
-		} else {
+		if !good {
 			s.refuse(reason, timeOf(p), samples, m.Name(), p.Attributes())
 			s.points.filtered++
+			return true
 		}
-		return !good
+		s.sources.point(p.Attributes())
+		if marksDeltas {
+			p.Attributes().PutStr(temporality.Label, temporality.Delta)
+			s.sources.added[temporality.Label] = true
+		}
+		return false
 	}
 	switch m.Type() {
 	case pmetric.MetricTypeGauge:
@@ -172,23 +179,23 @@ func timeOf(p dataPoint) int64 { return int64(p.Timestamp()) / 1e6 }
 
 // temporalityOf treats gauges and summaries as cumulative.
 func temporalityOf(m pmetric.Metric) pmetric.AggregationTemporality {
-	temporality := pmetric.AggregationTemporalityCumulative
+	kind := pmetric.AggregationTemporalityCumulative
 	switch m.Type() {
 	case pmetric.MetricTypeSum:
-		temporality = m.Sum().AggregationTemporality()
+		kind = m.Sum().AggregationTemporality()
 	case pmetric.MetricTypeHistogram:
-		temporality = m.Histogram().AggregationTemporality()
+		kind = m.Histogram().AggregationTemporality()
 	case pmetric.MetricTypeExponentialHistogram:
-		temporality = m.ExponentialHistogram().AggregationTemporality()
+		kind = m.ExponentialHistogram().AggregationTemporality()
 	}
-	return temporality
+	return kind
 }
 
 // checkMetric reports whether a metric is valid. If not, it also returns the reason, which applies
 // to all its data points.
 func (s *filter) checkMetric(m pmetric.Metric) (wire.Reason, bool) {
-	temporality := temporalityOf(m)
-	if temporality != pmetric.AggregationTemporalityCumulative && temporality != pmetric.AggregationTemporalityDelta {
+	kind := temporalityOf(m)
+	if kind != pmetric.AggregationTemporalityCumulative && kind != pmetric.AggregationTemporalityDelta {
 		return wire.NotCumulative, false
 	}
 	if !hasLetterOrDigit(m.Name()) {

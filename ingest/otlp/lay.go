@@ -3,10 +3,13 @@ package otlp
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/storage/remote/otlptranslator/prometheusremotewrite"
+	"github.com/prometheus/prometheus/util/annotations"
 	"go.opentelemetry.io/collector/pdata/pmetric"
 	"go.opentelemetry.io/collector/pdata/pmetric/pmetricotlp"
 
@@ -30,6 +33,10 @@ type Promoted struct {
 	Attributes []string
 	// Scopes selects the name, version, schema URL and attributes of each scope.
 	Scopes bool
+	// Sources selects the temporality of deltas, and the attributes that tell resources without a service.instance.id
+	// apart, except for the SplitLabel, which would move their series to another tenant.
+	Sources    bool
+	SplitLabel string
 }
 
 // Lay converts the data points of a decompressed OTLP body to series and adds them to the batch b,
@@ -48,22 +55,11 @@ func Lay(ctx context.Context, body []byte, isJSON bool, promoted Promoted, lim w
 	if err := f.apply(md); err != nil {
 		return nil, nil, err
 	}
-	p.Unpromoted, p.Overridden = f.collisions.unpromoted, f.collisions.overridden
-	conversion := settings
-	conversion.PromoteScopeMetadata = promoted.Scopes
+	p.Added = slices.Collect(maps.Keys(f.sources.added))
 	if !promoted.Scopes {
 		a.scopes = newScopeCheck(md)
 	}
-	if len(promoted.Attributes) > 0 {
-		conversion.PromoteResourceAttributes = prometheusremotewrite.NewPromoteResourceAttributes(config.OTLPConfig{PromoteResourceAttributes: promoted.Attributes})
-	}
-	c := converters.Get().(*prometheusremotewrite.PrometheusConverter)
-	c.Reset(a)
-	defer func() {
-		c.Reset(nil)
-		converters.Put(c)
-	}()
-	notes, err := c.FromMetrics(ctx, md, conversion)
+	notes, err := convert(ctx, md, promoted, f.sources.of, a)
 	switch {
 	case a.err != nil:
 		return nil, nil, a.err
@@ -79,6 +75,33 @@ func Lay(ctx context.Context, body []byte, isJSON bool, promoted Promoted, lim w
 		warnings[string(category)] = n
 	}
 	return p, warnings, nil
+}
+
+// convert empties md into the appender. sources holds each resource's own attributes to promote. The converter has one
+// list, so it gets one run of resources with the same list at a time.
+func convert(ctx context.Context, md pmetric.Metrics, promoted Promoted, sources [][]string, a *appender) (notes annotations.Annotations, err error) {
+	c := converters.Get().(*prometheusremotewrite.PrometheusConverter)
+	c.Reset(a)
+	defer func() {
+		c.Reset(nil)
+		converters.Put(c)
+	}()
+	for i := 0; i < len(sources) && err == nil; {
+		names := sources[i]
+		run := pmetric.NewMetrics()
+		for ; i < len(sources) && slices.Equal(sources[i], names); i++ {
+			md.ResourceMetrics().At(i).MoveTo(run.ResourceMetrics().AppendEmpty())
+		}
+		conversion := settings
+		conversion.PromoteScopeMetadata = promoted.Scopes
+		if all := slices.Concat(promoted.Attributes, names); len(all) > 0 {
+			conversion.PromoteResourceAttributes = prometheusremotewrite.NewPromoteResourceAttributes(config.OTLPConfig{PromoteResourceAttributes: all})
+		}
+		var more annotations.Annotations
+		more, err = c.FromMetrics(ctx, run, conversion)
+		notes.Merge(more)
+	}
+	return notes, err
 }
 
 // decode parses an OTLP request body. Call Measure first, to check its nesting depth and decoded

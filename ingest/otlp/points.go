@@ -13,12 +13,8 @@ import (
 type Points struct {
 	// Total is the number of data points of the request.
 	Total int
-	// Unpromoted lists the resource attributes that must be promoted to labels, or else the data
-	// points of different resources can be merged into the same series.
-	Unpromoted []string
-	// Overridden lists the promoted attributes that do not tell resources apart, because data points
-	// have another value for them.
-	Overridden []string
+	// Added lists the labels that series have only because of Promoted.Sources.
+	Added []string
 	// Delta names a metric with delta temporality, and MergedScopes a metric in which different scopes
 	// write to the same series. Each is "" if there is none.
 	Delta, MergedScopes string

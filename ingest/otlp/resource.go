@@ -4,81 +4,109 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/prometheus/otlptranslator"
 	"go.opentelemetry.io/collector/pdata/pcommon"
 )
 
 // distinguishing lists the attributes of OpenTelemetry's semantic conventions by which resources of
 // the same service usually differ.
-var distinguishing = [...]string{
+var distinguishing = []string{
 	"host.name", "host.id", "process.pid", "container.name", "container.id", "faas.instance", "aws.ecs.task.arn",
 	"k8s.cluster.name", "k8s.node.name", "k8s.namespace.name", "k8s.pod.name", "k8s.pod.uid", "k8s.container.name", "k8s.volume.name",
 	"k8s.deployment.name", "k8s.replicaset.name", "k8s.statefulset.name", "k8s.daemonset.name", "k8s.job.name", "k8s.cronjob.name",
+	"k8s.replicationcontroller.name", "k8s.hpa.name", "k8s.resourcequota.name", "faas.name", "cloud.account.id", "cloud.region",
 }
 
-// distinguishingLabels holds the label name of each distinguishing attribute.
-var distinguishingLabels = func() map[string]string {
-	labels := map[string]string{}
-	for _, name := range distinguishing {
-		labels[name] = strings.ReplaceAll(name, ".", "_")
+// detectedNamespaces lists the namespaces that SDKs and resource detectors fill. Apart from the distinguishing ones,
+// their attributes only describe a resource, and can be long.
+var detectedNamespaces = []string{"service", "telemetry", "os", "host", "process", "container", "k8s", "cloud", "faas", "aws", "azure", "gcp", "webengine"}
+
+// tellsApart reports whether resources may differ only in an attribute. Attributes that the sender has chosen, such as
+// postgresql.database.name, always may.
+func tellsApart(name string) bool {
+	namespace, _, hasNamespace := strings.Cut(name, ".")
+	if hasNamespace && slices.Contains(detectedNamespaces, namespace) {
+		return slices.Contains(distinguishing, name)
 	}
-	return labels
-}()
-
-// collisionCheck finds the attributes that tell resources apart but do not become labels, so that
-// different resources write to the same series. It looks at one resource at a time, because the
-// resources that collide usually arrive in different requests and at different nodes.
-type collisionCheck struct {
-	promoted []string
-	// pending holds the current resource's distinguishing attributes as long as they become
-	// labels of each of its data points.
-	pending []attribute
-	// The results for the request, without duplicates; see Points.
-	unpromoted, overridden []string
+	return hasLetterOrDigit(name) && !strings.HasPrefix(name, "__")
 }
 
-type attribute struct {
-	name, value string
-	promoted    bool
+// shadowedPrefix starts the name under which a resource's attribute is kept if a data point has another value for it.
+const shadowedPrefix = "resource."
+
+// sources chooses the attributes that identify the resources without a service.instance.id.
+type sources struct {
+	Promoted
+	namer otlptranslator.LabelNamer
+	// of holds the attributes to promote for each resource so far.
+	of [][]string
+	// added has the labels that some series has only because of Promoted.Sources.
+	added map[string]bool
+
+	// current has the chosen attributes of the last resource, by their own names and by the names of their labels.
+	current map[string]*sourceAttribute
+	points  int
 }
 
-// resource begins the check of a resource.
-func (c *collisionCheck) resource(attributes pcommon.Map) {
-	c.pending = c.pending[:0]
-	if id, ok := attributes.Get("service.instance.id"); ok && !isEmpty(id) {
+type sourceAttribute struct {
+	name, label, value string
+	copies             int // data points that have the label themselves
+}
+
+// resource chooses the attributes of the next resource.
+func (s *sources) resource(attributes pcommon.Map) {
+	s.of = append(s.of, nil)
+	s.points = 0
+	clear(s.current)
+	id, hasID := attributes.Get("service.instance.id")
+	if !s.Sources || hasID && id.AsString() != "" {
 		return
 	}
-	for _, name := range distinguishing {
-		if value, ok := attributes.Get(name); ok && !isEmpty(value) && !slices.Contains(c.overridden, name) && !slices.Contains(c.unpromoted, name) {
-			c.pending = append(c.pending, attribute{name, value.AsString(), slices.Contains(c.promoted, name)})
+	names := &s.of[len(s.of)-1]
+	for name, value := range attributes.All() {
+		if !tellsApart(name) {
+			continue
 		}
+		label, err := s.namer.Build(name)
+		if err != nil || label == s.SplitLabel || value.AsString() == "" {
+			continue
+		}
+		a := &sourceAttribute{name: name, label: label, value: value.AsString()}
+		s.current[name] = a
+		s.current[label] = a
+		*names = append(*names, name)
 	}
 }
 
-// point checks a data point of the current resource. A collector may have copied the resource's
-// attributes to its data points, which keeps the series apart as promotion does.
-func (c *collisionCheck) point(p dataPoint) {
-	if len(c.pending) == 0 {
+// point keeps the resource's attributes that a data point's own would hide.
+func (s *sources) point(attributes pcommon.Map) {
+	if len(s.current) == 0 {
 		return
 	}
-	attributes := p.Attributes()
-	c.pending = slices.DeleteFunc(c.pending, func(a attribute) bool {
-		own, ok := attributes.Get(a.name)
-		if !ok {
-			own, ok = attributes.Get(distinguishingLabels[a.name])
+	s.points++
+	var hidden []*sourceAttribute
+	for name, value := range attributes.All() {
+		a := s.current[name]
+		if a == nil || value.AsString() == "" {
+			continue
 		}
-		switch {
-		case ok && own.AsString() == a.value, !ok && a.promoted:
-			return false
-		case a.promoted:
-			c.overridden = append(c.overridden, a.name)
-		default:
-			c.unpromoted = append(c.unpromoted, a.name)
+		a.copies++
+		if value.AsString() != a.value {
+			hidden = append(hidden, a)
 		}
-		return true
-	})
+	}
+	for _, a := range hidden {
+		attributes.PutStr(shadowedPrefix+a.name, a.value)
+		label, _ := s.namer.Build(shadowedPrefix + a.name) // the name has letters
+		s.added[label] = true
+	}
 }
 
-// isEmpty reports whether an attribute's value results in no label.
-func isEmpty(v pcommon.Value) bool {
-	return v.Type() == pcommon.ValueTypeEmpty || v.Type() == pcommon.ValueTypeStr && v.Str() == ""
+// endResource records the labels that the last resource adds to its data points.
+func (s *sources) endResource() {
+	for _, a := range s.current {
+		if a.copies < s.points && !slices.Contains(s.Attributes, a.name) {
+			s.added[a.label] = true
+		}
+	}
 }

@@ -4,7 +4,6 @@ import (
 	"strings"
 
 	"github.com/prometheus/common/model"
-	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/muster-metrics/muster/ingest/wire"
 )
@@ -27,12 +26,11 @@ type family struct {
 // families holds the metric families of a body. The metadata of each goes to the tenants of its
 // samples, which may follow anywhere in the body.
 type families struct {
-	byName        map[string]*family
-	inOrder       []*family
-	current       *family // family of the last HELP, TYPE or UNIT line
-	defaultTenant string  // value of the split label for a family without samples
-	grow          func(bytes int) (int, error)
-	spareBytes    int // reserved and not yet used
+	byName     map[string]*family
+	inOrder    []*family
+	current    *family // family of the last HELP, TYPE or UNIT line
+	grow       func(bytes int) (int, error)
+	spareBytes int // reserved and not yet used
 }
 
 // suffixes lists the endings by which the name of a series can differ from the name of its family.
@@ -45,7 +43,7 @@ func (fs *families) open(name []byte, lineBytes int) error {
 	f := fs.byName[string(name)]
 	switch {
 	case f == nil:
-		f = &family{name: string(name), tenant: fs.defaultTenant}
+		f = &family{name: string(name)}
 		fs.byName[f.name] = f
 		fs.inOrder = append(fs.inOrder, f)
 		fs.spareBytes -= familyBytes
@@ -75,12 +73,12 @@ func (fs *families) find(name string) *family {
 }
 
 // describeFor adds the metadata for the tenant of a series, if the series belongs to a family.
-func (fs *families) describeFor(layout *wire.Layout, ls labels.Labels) error {
-	f := fs.find(ls.Get(model.MetricNameLabel))
+func (fs *families) describeFor(layout *wire.Layout, metric, tenant string) error {
+	f := fs.find(metric)
 	if f == nil {
 		return nil
 	}
-	return f.describe(layout, layout.TenantOf(ls))
+	return f.describe(layout, tenant)
 }
 
 // finish adds the metadata of the families that no sample has followed.

@@ -1,9 +1,9 @@
 // Package promtext converts Prometheus' text format and OpenMetrics 1.0 into series, encoded as the
 // frames of package wire.
 //
-// Each line gets its own instance of Prometheus' parser. A parser of the whole body reports no line
-// numbers, stops silently at a NUL byte, and lets a quoted string run over any number of lines, so
-// its memory would have no bound.
+// Plain lines, which are nearly all, are read without Prometheus' parser (plain.go). Each other line gets its own
+// instance of it. A parser of the whole body reports no line numbers, stops silently at a NUL byte, and lets a quoted
+// string run over any number of lines, so its memory would have no bound.
 //
 // The series are the same as in a scrape with Prometheus' default settings: the le and quantile
 // labels are normalized, and the _created lines of OpenMetrics are ordinary series.
@@ -40,8 +40,6 @@ const (
 type Options struct {
 	// OpenMetrics selects that format. A final "# EOF" line selects it too.
 	OpenMetrics bool
-	// Extra holds labels that replace the labels of the same name in every series.
-	Extra map[string]string
 	// Now is the timestamp of lines that have none, in Unix milliseconds.
 	Now int64
 }
@@ -54,13 +52,13 @@ func Lay(body []byte, o Options, lim wire.Limits, b *wire.Batch) error {
 	if err := checkBody(body); err != nil {
 		return fmt.Errorf("%w: %w", wire.ErrFraming, err)
 	}
-	if err := reserveParser(body, o.Extra, lim); err != nil {
+	if err := reserveParser(body, lim); err != nil {
 		return err
 	}
 	lines, hasEOF := cutEOF(body)
 	o.OpenMetrics = o.OpenMetrics || hasEOF
-	c := converter{Options: o, layout: wire.NewLayout(lim, b), batch: b, body: body}
-	c.families = families{byName: map[string]*family{}, defaultTenant: o.Extra[lim.SplitLabel], grow: lim.Grow}
+	c := converter{Options: o, layout: wire.NewLayout(lim, b), splitLabel: lim.SplitLabel, batch: b, body: body}
+	c.families = families{byName: map[string]*family{}, grow: lim.Grow}
 	for line := range bytes.Lines(lines) {
 		c.number++
 		if err := c.layLine(trimLine(line)); err != nil {
@@ -74,7 +72,7 @@ func Lay(body []byte, o Options, lim wire.Limits, b *wire.Batch) error {
 }
 
 // reserveParser reserves the memory for parsing the longest line of a body.
-func reserveParser(body []byte, extra map[string]string, lim wire.Limits) error {
+func reserveParser(body []byte, lim wire.Limits) error {
 	size := 0
 	number := 0
 	for line := range bytes.Lines(body) {
@@ -86,9 +84,6 @@ func reserveParser(body []byte, extra map[string]string, lim wire.Limits) error 
 	}
 	if lim.Grow == nil {
 		return nil
-	}
-	for name, value := range extra {
-		size += len(name) + len(value) + len(`=""`)
 	}
 	_, err := lim.Grow(size * parserBytesPerByte)
 	return err
@@ -107,6 +102,9 @@ func cutEOF(body []byte) ([]byte, bool) {
 // trimLine removes a line's ending, byte order mark and surrounding blanks. HELP and UNIT lines keep
 // their final blanks, because OpenMetrics requires one before an empty text.
 func trimLine(line []byte) []byte {
+	if n := len(line); n > 1 && byteClasses[line[0]] != 0 && byteClasses[line[n-2]] != 0 && line[n-1] == '\n' {
+		return line[:n-1]
+	}
 	line = bytes.TrimPrefix(line, []byte(byteOrderMark))
 	line = bytes.TrimLeft(line, " \t")
 	if bytes.HasPrefix(line, []byte("# HELP ")) || bytes.HasPrefix(line, []byte("# UNIT ")) {
@@ -118,14 +116,16 @@ func trimLine(line []byte) []byte {
 // converter holds the state of Lay between lines.
 type converter struct {
 	Options
-	layout   *wire.Layout
-	batch    *wire.Batch
-	body     []byte
-	number   int    // number of the current line, starting at 1
-	input    []byte // the current line with a newline, which the parsers require
-	builder  labels.ScratchBuilder
-	families families
-	lastType model.MetricType // type in the last TYPE line
+	layout     *wire.Layout
+	splitLabel string
+	batch      *wire.Batch
+	body       []byte
+	number     int    // number of the current line, starting at 1
+	input      []byte // the current line with a newline, which the parsers require
+	builder    labels.ScratchBuilder
+	labels     []labels.Label // of the current plain line
+	families   families
+	lastType   model.MetricType // type in the last TYPE line
 }
 
 // layLine adds the sample or the metadata of one trimmed line to the batch.
@@ -138,6 +138,34 @@ func (c *converter) layLine(line []byte) error {
 	case c.OpenMetrics && string(line) == eofLine:
 		return c.badLine(fmt.Errorf("%q must be the last line; send each file in its own request", eofLine))
 	}
+	if s, ok := c.readPlain(line); ok {
+		return c.layPlain(s)
+	}
+	return c.parseLine(line)
+}
+
+func (c *converter) layPlain(s plainSample) error {
+	t := s.stamp
+	if t == 0 {
+		t = c.arrival()
+	} else if c.OpenMetrics {
+		t *= 1000
+	}
+	stored := c.batch.Samples
+	if err := c.layout.CheckedFloat(c.labels, t, s.value); err != nil || c.batch.Samples == stored {
+		return err
+	}
+	return c.families.describeFor(c.layout, c.plainLabel(model.MetricNameLabel), c.plainLabel(c.splitLabel))
+}
+
+// arrival returns the timestamp for a line that has none.
+func (c *converter) arrival() int64 {
+	c.batch.Arrival = c.Now
+	return c.Now
+}
+
+// parseLine is like layLine, with Prometheus' parser.
+func (c *converter) parseLine(line []byte) error {
 	p := c.newParser(line)
 	entry, err := p.Next()
 	if err != nil {
@@ -183,34 +211,26 @@ func (c *converter) laySample(p textparse.Parser, line []byte) error {
 	if stamp == nil && !hasExemplar && secondField(line[len(series):]) != nil {
 		return c.badLine(fmt.Errorf("only one blank and a timestamp or an exemplar may follow the value: %q", line[len(series):]))
 	}
-	t := c.Now
-	if stamp != nil {
-		if err := c.checkUnit(line[len(series):]); err != nil {
-			return c.badLine(err)
-		}
-		t = *stamp
+	if stamp == nil {
+		stamp = new(c.arrival())
+	} else if err := c.checkUnit(line[len(series):]); err != nil {
+		return c.badLine(err)
 	}
 	ls, err := c.labelsOf(p)
 	if err != nil {
 		return c.badLine(err)
 	}
-	refused := c.batch.Refused.Total()
-	if err := c.layout.Float(ls, 0, t, value); err != nil {
+	stored := c.batch.Samples
+	if err := c.layout.Float(ls, 0, *stamp, value); err != nil || c.batch.Samples == stored {
 		return err
 	}
-	if c.batch.Refused.Total() > refused {
-		return nil
-	}
-	if err := c.families.describeFor(c.layout, ls); err != nil {
+	if err := c.families.describeFor(c.layout, ls.Get(model.MetricNameLabel), c.layout.TenantOf(ls)); err != nil || !hasExemplar {
 		return err
 	}
-	if !hasExemplar {
-		return nil
-	}
-	return c.layout.Exemplars(ls, t, []exemplar.Exemplar{e})
+	return c.layout.Exemplars(ls, *stamp, []exemplar.Exemplar{e})
 }
 
-// labelsOf returns the labels of the parser's current sample, normalized and with the extra labels.
+// labelsOf returns the normalized labels of the parser's current sample.
 func (c *converter) labelsOf(p textparse.Parser) (labels.Labels, error) {
 	var ls labels.Labels
 	p.Labels(&ls)
@@ -221,15 +241,7 @@ func (c *converter) labelsOf(p textparse.Parser) (labels.Labels, error) {
 		return ls, fmt.Errorf("the label %.80q occurs twice", name)
 	}
 	c.builder.Reset()
-	ls.Range(func(l labels.Label) {
-		if _, replaced := c.Extra[l.Name]; !replaced {
-			c.builder.Add(l.Name, c.normalize(l))
-		}
-	})
-	for name, value := range c.Extra {
-		c.builder.Add(name, value)
-	}
-	c.builder.Sort()
+	ls.Range(func(l labels.Label) { c.builder.Add(l.Name, c.normalize(l)) })
 	return c.builder.Labels(), nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -42,10 +43,10 @@ func contents(t *testing.T, b *wire.Batch) []string {
 	return lines
 }
 
-func convert(t *testing.T, body string, extra map[string]string) []string {
+func convert(t *testing.T, body string) []string {
 	t.Helper()
 	var b wire.Batch
-	require.NoError(t, Lay([]byte(body), Options{Now: requestTime, Extra: extra}, wire.Limits{SplitLabel: "team"}, &b))
+	require.NoError(t, Lay([]byte(body), Options{Now: requestTime}, wire.Limits{SplitLabel: "team"}, &b))
 	return contents(t, &b)
 }
 
@@ -93,15 +94,17 @@ func TestFilesAsPeopleSaveThemGiveTheSameSeries(t *testing.T) {
 			"indented":        "  " + strings.ReplaceAll(file, "\n", "\n\t"),
 			"empty lines":     strings.ReplaceAll(file, "\n", "\n \n"),
 		} {
-			require.Equal(t, want, convert(t, body, nil), name)
+			require.Equal(t, want, convert(t, body), name)
 		}
 	}
 }
 
 func TestMetadataFollowsTheTenantsOfItsSeries(t *testing.T) {
 	const body = "# TYPE idle gauge\n# TYPE a counter\na_total{team=\"x\"} 1\na_total{team=\"y\"} 1\nab{team=\"z\"} 1\n"
-	require.Equal(t, []string{`x/a counter "" ""`, `y/a counter "" ""`, `/idle gauge "" ""`}, convert(t, body, nil)[3:])
-	require.Equal(t, []string{`w/a counter "" ""`, `w/idle gauge "" ""`}, convert(t, body, map[string]string{"team": "w"})[3:])
+	require.Equal(t, []string{`x/a counter "" ""`, `y/a counter "" ""`, `/idle gauge "" ""`}, convert(t, body)[3:])
+	var b wire.Batch
+	require.NoError(t, Lay([]byte(body), Options{}, wire.Limits{SplitLabel: "team", SplitValue: "w"}, &b))
+	require.Equal(t, []string{`w/a counter "" ""`, `w/idle gauge "" ""`}, slices.Compact(contents(t, &b)[3:]))
 }
 
 func TestErrorsNameTheLineAndTheCause(t *testing.T) {
@@ -200,7 +203,6 @@ func TestRandomSamplesGetTheSameFramesAsInRemoteWrite(t *testing.T) {
 		var body []byte
 		for range 50 {
 			ts, line := randomSample(rng, openMetrics)
-			ts.Labels = append(ts.Labels, prompb.Label{Name: "job", Value: "push"})
 			req.Timeseries = append(req.Timeseries, ts)
 			body = append(body, line...)
 		}
@@ -211,7 +213,7 @@ func TestRandomSamplesGetTheSameFramesAsInRemoteWrite(t *testing.T) {
 		require.NoError(t, err)
 		var want, got wire.Batch
 		require.NoError(t, wire.WalkV1(raw, wire.Limits{}, &want))
-		require.NoError(t, Lay(body, Options{Now: requestTime, Extra: map[string]string{"job": "push"}}, wire.Limits{}, &got), "seed %d", seed)
+		require.NoError(t, Lay(body, Options{Now: requestTime}, wire.Limits{}, &got), "seed %d", seed)
 		require.Equal(t, 50, got.Samples, "seed %d", seed)
 		require.Equal(t, want.Frames, got.Frames, "seed %d", seed)
 	}
@@ -224,7 +226,7 @@ func FuzzLayText(f *testing.F) {
 	f.Add("\ufeff a{b=\"c\",} 1 1800000000\r\n", false)
 	f.Fuzz(func(t *testing.T, body string, openMetrics bool) {
 		var b wire.Batch
-		o := Options{OpenMetrics: openMetrics, Now: requestTime, Extra: map[string]string{"job": "push"}}
+		o := Options{OpenMetrics: openMetrics, Now: requestTime}
 		if err := Lay([]byte(body), o, wire.Limits{SplitLabel: "team"}, &b); err != nil {
 			var large *wire.TooLarge
 			require.True(t, errors.Is(err, wire.ErrFraming) || errors.As(err, &large), err)

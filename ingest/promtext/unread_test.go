@@ -51,7 +51,7 @@ func TestAFileThatBecameOneCommentIsRefusedDespiteAFinalNewline(t *testing.T) {
 
 func TestMetadataAtTheTopOfAFileGoesOnlyToTheTenantsOfItsSeries(t *testing.T) {
 	const body = "# HELP a Of x.\n# HELP b Of y.\na{team=\"x\"} 1\nb{team=\"y\"} 1\n"
-	require.ElementsMatch(t, []string{`x/a unknown "Of x." ""`, `y/b unknown "Of y." ""`}, convert(t, body, nil)[2:])
+	require.ElementsMatch(t, []string{`x/a unknown "Of x." ""`, `y/b unknown "Of y." ""`}, convert(t, body)[2:])
 }
 
 func TestABodyOfGenuineCommentsSucceeds(t *testing.T) {
@@ -61,7 +61,7 @@ func TestABodyOfGenuineCommentsSucceeds(t *testing.T) {
 }
 
 func TestTheTextFormatReadsALineToItsEnd(t *testing.T) {
-	require.Equal(t, []string{`{__name__="a"} 1 1799999000000`}, convert(t, "a  1  1799999000000\n", nil))
+	require.Equal(t, []string{`{__name__="a"} 1 1799999000000`}, convert(t, "a  1  1799999000000\n"))
 	for _, body := range []string{"b 1  c 2\n", "b 1 1799999000000 c 2\n", "b 1 # id\n", "b 1\rc 2\n"} {
 		require.ErrorContains(t, Lay([]byte(body), Options{}, wire.Limits{}, &wire.Batch{}), "line 1, ", body)
 	}

@@ -80,7 +80,8 @@ func (w *write) refuseNewIfFull(ctx context.Context) []uint32 {
 		return nil
 	}
 	all := seriesNumbers(len(w.Batch.Series))
-	votes := w.findActiveSeries(ctx, w.View, w.Tenant, slices.DeleteFunc(slices.Clone(all), w.quorum.isSideData))
+	isExempt := func(n uint32) bool { return w.quorum.isSideData(n) || w.active != nil && w.active[n] }
+	votes := w.findActiveSeries(ctx, w.View, w.Tenant, slices.DeleteFunc(slices.Clone(all), isExempt))
 	return slices.DeleteFunc(all, func(n uint32) bool {
 		if votes[n].isNew() {
 			w.quorum.eachSample(n, func(b *sampleVotes) {
@@ -143,7 +144,7 @@ func (w *write) findActiveSeries(ctx context.Context, v *view.View, t view.Tenan
 			p.add(to.find(store), 0, w.Batch, n)
 		}
 	}
-	q := &write{Request: w.Request, writer: w.writer, replies: newReplyQueue(), question: true, findActive: true}
+	q := &write{Request: w.Request, writer: w.writer, replies: newReplyQueue(), question: true, findActive: true, findSince: w.findSince}
 	defer q.end()
 	q.sendShares(ctx, v, t, p.shares)
 	ctx, cancel := context.WithTimeout(ctx, findActiveWait)

@@ -92,6 +92,12 @@ const lateVotesWait = 100 * time.Millisecond
 func (w *write) uncountRefused(ctx context.Context, v *view.View) {
 	w.awaitLateVotes(ctx)
 	series := w.quorum.storedOverLimit()
+	w.writer.metrics.uncountedSeries.Add(float64(len(series)))
+	w.uncount(ctx, v, series)
+}
+
+// uncount tells the replicas of some series not to count them, and ignores the responses.
+func (w *write) uncount(ctx context.Context, v *view.View, series []uint32) {
 	t, known := v.Tenant(w.ID)
 	r := v.RingOf(w.ID, t)
 	if len(series) == 0 || !known || r == nil {
@@ -108,7 +114,6 @@ func (w *write) uncountRefused(ctx context.Context, v *view.View) {
 			frames[st] = append(frames[st], w.Batch.Frame(s)...)
 		}
 	}
-	w.writer.metrics.uncountedSeries.Add(float64(len(series)))
 	for st, b := range frames {
 		s := &share{store: st, need: need, buf: pool.Get(0)}
 		m := w.shareMessage(v, t, s)

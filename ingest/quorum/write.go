@@ -40,6 +40,8 @@ type Request struct {
 	Senders []uint32
 	// Exempt is true if the series must be stored even beyond the tenant's series limit.
 	Exempt bool
+	// Active, if not nil, is like Exempt for each series.
+	Active []bool
 }
 
 // write sends one batch to its replicas and collects their responses.
@@ -52,6 +54,7 @@ type write struct {
 	question   bool // whether this only queries for HA duplicates; see Writer.Ask, which also explains dueBefore
 	dueBefore  int64
 	findActive bool   // whether the question asks for active series instead
+	findSince  int64  // see Share.find_since_ms
 	active     []bool // by series, whether it is known to be active; nil until the former replicas are asked
 	quorum     *tracker
 	replies    *replyQueue
@@ -104,8 +107,12 @@ func (q *Writer) write(ctx context.Context, r Request) *account.Result {
 		w.quorum.deferUndecided(nil)
 		return w.result()
 	}
-	if r.Exempt && r.Tenant.Limits.ActiveSeries > 0 {
+	switch {
+	case r.Tenant.Limits.ActiveSeries <= 0:
+	case r.Exempt:
 		w.active = slices.Repeat([]bool{true}, len(r.Batch.Series))
+	default:
+		w.active = r.Active
 	}
 	w.send(ctx, r.View, r.Tenant, w.refuseNewIfFull(ctx), 0)
 	w.await(ctx, q.cfg.QuorumTimeout)
@@ -221,7 +228,7 @@ func (w *write) shareMessage(v *view.View, t view.Tenant, s *share) *peerpb.Shar
 		Tenant: w.ID, Incarnation: t.Incarnation, Ring: t.Ring,
 		Seen: v.Revision, Need: s.need, Repeat: w.MayBeStored || s.round > 0,
 		Replicated: w.replicated, Senders: w.sendersOf(s), Question: w.question, DueBefore: w.dueBefore,
-		FindActive: w.findActive, Active: w.activeIn(s),
+		FindActive: w.findActive, FindSinceMs: w.findSince, Active: w.activeIn(s),
 		// This timeout lets a slow replica store the share after the write has completed, but makes
 		// it respond before the stream is considered dead.
 		TimeoutMs: uint32((w.writer.cfg.Peers.MaxAge / 2).Milliseconds()),

@@ -2,11 +2,13 @@ package relabel
 
 import (
 	"bytes"
+	"math"
 	"slices"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/relabel"
+	"github.com/prometheus/prometheus/model/value"
 
 	"github.com/muster-metrics/muster/ingest/account"
 	"github.com/muster-metrics/muster/ingest/wire"
@@ -22,7 +24,7 @@ type Split struct {
 	Parts []*Part
 
 	batch   *wire.Batch
-	removed string   // label that Apply removes, or ""
+	options Options
 	partOf  []uint32 // for each series, the index of its tenant in Parts
 	places  []place  // position of each series' samples in its tenant's relabelled batch
 }
@@ -36,9 +38,13 @@ type Part struct {
 	Bytes int
 	// Batch receives this tenant's relabelled series. If there are series to write, the caller sets
 	// it before calling Split.Apply.
-	Batch   *wire.Batch
-	Dropped account.Dropped
-	Result  *account.Result // result of writing this tenant's series; nil if they were not written
+	Batch *wire.Batch
+	// Markers, if the caller sets it too, receives a stale marker for the former labels of each series whose labels
+	// differ from those. Successors has the hash of the new labels for each marker.
+	Markers    *wire.Batch
+	Successors []uint64
+	Dropped    account.Dropped
+	Result     *account.Result // result of writing this tenant's series; nil if they were not written
 
 	samples   int // number of samples and exemplars
 	exemplars int
@@ -52,20 +58,39 @@ type place struct {
 	dropped        bool // whether a rule dropped the series
 }
 
-// New splits the series of a batch by the tenant named in the given label. Series without that
-// label belong to the tenant that sent the request, given as the home argument. Apply removes the
-// label unless keepLabel is true.
-func New(b *wire.Batch, home, label string, keepLabel bool) (*Split, error) {
-	s := &Split{Parts: []*Part{{Tenant: home}}, batch: b, partOf: make([]uint32, len(b.Series))}
-	if !keepLabel {
-		s.removed = label
+// Options describes the labels of a request.
+type Options struct {
+	// SplitLabel names the tenant of a series, unless it is "". Apply removes the label unless KeepsLabel is true.
+	SplitLabel string
+	KeepsLabel bool
+	// Extra replaces the labels of the same names in every series, before the split.
+	Extra labels.Labels
+	// Added lists the names that a series' former labels lack, like the values in Extra.
+	Added []string
+}
+
+// removed returns the label that Apply removes, or "".
+func (o Options) removed() string {
+	if o.KeepsLabel {
+		return ""
+	}
+	return o.SplitLabel
+}
+
+// New splits the series of a batch by tenant. Series without the split label belong to the tenant that sent the
+// request, given as the home argument.
+func New(b *wire.Batch, home string, o Options) (*Split, error) {
+	s := &Split{Parts: []*Part{{Tenant: home}}, batch: b, options: o, partOf: make([]uint32, len(b.Series))}
+	var forAll []byte
+	if tenant := o.Extra.Get(o.SplitLabel); tenant != "" {
+		forAll = []byte(tenant)
 	}
 	known := map[string]uint32{home: 0}
 	var previous []byte
 	for n, series := range b.Series {
-		var name []byte
-		if label != "" {
-			name = b.Label(series, label)
+		name := forAll
+		if name == nil && o.SplitLabel != "" {
+			name = b.Label(series, o.SplitLabel)
 		}
 		k, ok := uint32(0), name == nil
 		if !ok && bytes.Equal(name, previous) && n > 0 {
@@ -101,16 +126,23 @@ func New(b *wire.Batch, home, label string, keepLabel bool) (*Split, error) {
 // per-request limit, they are all refused.
 func (s *Split) Apply(of func(part int) (wire.Limits, []*relabel.Config)) {
 	copies, rules := make([]*wire.Layout, len(s.Parts)), make([][]*relabel.Config, len(s.Parts))
+	markers := make([]*wire.Layout, len(s.Parts))
 	for k, p := range s.Parts {
 		if p.Batch != nil {
 			var lim wire.Limits
 			lim, rules[k] = of(k)
 			copies[k] = wire.NewLayout(lim, p.Batch)
 		}
+		if p.Markers != nil {
+			lim, _ := of(k)
+			markers[k] = wire.NewLayout(lim, p.Markers)
+		}
 	}
 	var scratch labels.ScratchBuilder
 	var original labels.Labels
 	build := labels.NewBuilder(labels.EmptyLabels())
+	removed := s.options.removed()
+	extra := labels.NewBuilder(s.options.Extra).Del(removed).Labels()
 	s.places = make([]place, len(s.batch.Series))
 	for n, series := range s.batch.Series {
 		k := s.partOf[n]
@@ -118,9 +150,10 @@ func (s *Split) Apply(of func(part int) (wire.Limits, []*relabel.Config)) {
 		if p.Err != nil {
 			continue
 		}
-		s.batch.OverwriteLabels(series, s.removed, &scratch, &original)
+		s.batch.OverwriteLabels(series, removed, &scratch, &original)
 		build.Reset(original)
-		ls, _, err := applyRules(build, int(series.End-series.Start), wire.MaxLabelBytes, rules[k])
+		extra.Range(func(l labels.Label) { build.Set(l.Name, l.Value) })
+		ls, _, err := applyRules(build, int(series.End-series.Start)+int(extra.ByteSize()), wire.MaxLabelBytes, rules[k])
 		if err != nil {
 			p.Err = copies[k].RefuseCopy(s.batch, series, wire.RelabelTooLong)
 			continue
@@ -134,7 +167,26 @@ func (s *Split) Apply(of func(part int) (wire.Limits, []*relabel.Config)) {
 		p.Err = copies[k].Copy(s.batch, series, ls)
 		p.items = p.Batch.Items()
 		s.places[n] = place{first: uint32(first), samples: uint32(p.items - first)}
+		if p.Err == nil && markers[k] != nil && p.items > first {
+			build.Reset(original)
+			p.Err = p.addMarker(markers[k], build.Del(s.options.Added...), ls, rules[k])
+		}
 	}
+}
+
+// addMarker ends the former series of the last series in Batch, which has the labels ls. former holds the former
+// labels before relabelling.
+func (p *Part) addMarker(markers *wire.Layout, former *labels.Builder, ls labels.Labels, rules []*relabel.Config) error {
+	last := p.Batch.Series[len(p.Batch.Series)-1]
+	was, _, _ := applyRules(former, wire.MaxLabelBytes, wire.MaxLabelBytes, rules) // after an error, there are no labels
+	if was.IsEmpty() || labels.Equal(was, ls) || p.Batch.Kind(last) == wire.Exemplars {
+		return nil
+	}
+	err := markers.Float(was, 0, p.Batch.FirstTime(last), math.Float64frombits(value.StaleNaN))
+	if len(p.Markers.Series) > len(p.Successors) {
+		p.Successors = append(p.Successors, last.Hash)
+	}
+	return err
 }
 
 // EachMetric calls f with the index in Parts and the original metric name of the series that were neither dropped nor

@@ -3,6 +3,9 @@ package replica
 import (
 	"context"
 	"fmt"
+	"math"
+
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/muster-metrics/muster/ingest/wire"
 	"github.com/muster-metrics/muster/proto/peerpb"
@@ -23,13 +26,24 @@ func (rep *Replica) findInactive(ctx context.Context, s *peerpb.Share) (out []*p
 	if r.Err() != nil {
 		return nil, r.Err()
 	}
-	active, err := rep.cfg.Storage.FindActive(ctx, s.Tenant, s.Incarnation, series)
+	active, err := rep.findActive(ctx, s, series)
 	for i, is := range active {
 		if !is {
 			out = append(out, &peerpb.SampleOutcome{Index: firsts[i], Outcome: peerpb.Outcome_SERIES_LIMIT})
 		}
 	}
 	return out, err
+}
+
+func (rep *Replica) findActive(ctx context.Context, s *peerpb.Share, series [][]byte) ([]bool, error) {
+	if s.FindSinceMs == 0 {
+		return rep.cfg.Storage.FindActive(ctx, s.Tenant, s.Incarnation, series)
+	}
+	found := make([]bool, len(series))
+	err := rep.cfg.Storage.ReadSeries(ctx, s.Tenant, s.Incarnation, series, s.FindSinceMs, math.MaxInt64, func(i int, it chunkenc.Iterator) {
+		found[i] = found[i] || it.Seek(s.FindSinceMs) != chunkenc.ValNone
+	})
+	return found, err
 }
 
 // admitActive exempts from the series limit those series of a valid share that are active on their

@@ -49,6 +49,10 @@ type View struct {
 	RecordsFills bool
 	// FindsActive is true if all members can report which series are active on them.
 	FindsActive bool
+	// SourceLabels is true if series get the labels that keep their sources apart: extra_label in all protocols, and the
+	// attributes and temporality of OTLP. SourceLabelsFrom is when that began, in Unix milliseconds, or 0 for always.
+	SourceLabels     bool
+	SourceLabelsFrom int64
 	// SplitLabel is the label that names the tenant of a series; "" if all series of a request
 	// belong to one tenant.
 	SplitLabel string

@@ -30,6 +30,8 @@ type Batch struct {
 	Oldest int64
 	// Newest is the newest timestamp of a sample that is neither too old nor too far in the future.
 	Newest int64
+	// Arrival is the timestamp that samples without their own have got, or 0 if there are none.
+	Arrival int64
 	// Refused counts the permanently refused samples.
 	Refused Refusals
 	// Exemplars counts the exemplars, which have separate frames. RefusedExemplars counts the
@@ -109,6 +111,15 @@ func (b *Batch) Frame(s Series) []byte { return b.Frames[s.Start:s.End] }
 
 // Kind returns the kind of a series' samples.
 func (b *Batch) Kind(s Series) Kind { return Kind(b.Frames[s.Start]) &^ hasStart }
+
+// FirstTime returns the timestamp of a series' first sample.
+func (b *Batch) FirstTime(s Series) int64 {
+	var r Reader
+	r.Init(b.Frame(s))
+	r.Next()
+	t, _ := r.Time()
+	return t
+}
 
 // Text formats the labels of a series for error messages.
 func (b *Batch) Text(s Series) string {

@@ -39,6 +39,27 @@ func (l *Layout) Float(ls labels.Labels, began, t int64, v float64) error {
 	return l.w.end()
 }
 
+// CheckedFloat is like Float for labels in UTF-8 whose names ascend strictly.
+func (l *Layout) CheckedFloat(ls []labels.Label, t int64, v float64) error {
+	if err := l.w.begin(); err != nil {
+		return err
+	}
+	b := l.w.b
+	b.clearSeries()
+	for _, p := range ls {
+		l.w.work += len(p.Name) + len(p.Value)
+		if p.Value != "" {
+			b.addLabel(label{bytesOf(p.Name), bytesOf(p.Value)})
+		}
+	}
+	b.points = append(b.points, point{t: t, bits: math.Float64bits(v)})
+	b.received++
+	l.w.isChecked = true
+	l.w.checkSeries()
+	l.w.isChecked = false
+	return l.w.end()
+}
+
 // Histogram adds a native histogram of a series, and reduces its resolution if necessary. Exactly
 // one of h and fh must be set. Histogram may modify it but does not retain it.
 func (l *Layout) Histogram(ls labels.Labels, began, t int64, h *histogram.Histogram, fh *histogram.FloatHistogram) error {

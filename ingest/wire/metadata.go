@@ -89,6 +89,9 @@ const nameLabel = "__name__"
 // Entries beyond the limit are left for the sender's next requests.
 func (w *walker) describe(m Metadata, from splitmeta.Sender) error {
 	b := w.b
+	if w.lim.SplitValue != "" {
+		m.Tenant = bytesOf(w.lim.SplitValue)
+	}
 	switch {
 	case len(m.Help)+len(m.Unit) == 0 && m.Type == 0:
 		return nil // the metadata is empty

@@ -54,6 +54,7 @@ type Senders struct {
 type senderFinder struct {
 	values, last [][]byte // values of the replica and cluster labels in the current and the previous series
 	lastSender   int32
+	greatest     string // the name that sorts last among the replica and cluster labels
 	known        map[Sender]int32
 	// span caches the previous series' encoded labels, from the second label through the
 	// last HA replica or cluster label. The next series usually has the same bytes there, and thus
@@ -96,10 +97,17 @@ func (w *walker) takeSender(at, size, samples int) int {
 func (f *senderFinder) read(g *Grouping, labels []byte, first int) (found int) {
 	if f.values == nil {
 		f.values, f.last, f.known = make([][]byte, 1+len(g.ClusterLabels)), make([][]byte, 1+len(g.ClusterLabels)), map[Sender]int32{}
+		f.greatest = g.ReplicaLabel
+		for _, name := range g.ClusterLabels {
+			f.greatest = max(f.greatest, name)
+		}
 	}
 	rest, inFirst := labels, false
 	for len(rest) > 0 && found < len(f.values) {
 		name, tail, _ := nextString(rest)
+		if string(name) > f.greatest {
+			break
+		}
 		value, tail, _ := nextString(tail)
 		if string(name) == g.ReplicaLabel {
 			f.values[0], f.from, f.to = value, len(labels)-len(rest)-first, len(labels)-len(tail)-first

@@ -168,16 +168,18 @@ func (w *walker) sortLabels() (Reason, bool) {
 	if len(b.labels) > maxLabels {
 		return TooManyLabels, false
 	}
-	b.labels = slices.DeleteFunc(b.labels, func(l label) bool { return len(l.value) == 0 })
-	slices.SortStableFunc(b.labels, func(a, c label) int { return bytes.Compare(a.name, c.name) })
+	if !w.isChecked {
+		b.labels = slices.DeleteFunc(b.labels, func(l label) bool { return len(l.value) == 0 })
+		slices.SortStableFunc(b.labels, func(a, c label) int { return bytes.Compare(a.name, c.name) })
+	}
 	size, named := 0, w.lim.AllowNoName
 	for i, l := range b.labels {
 		switch {
 		case len(l.name) == 0:
 			return EmptyLabelName, false
-		case !utf8.Valid(l.name) || !utf8.Valid(l.value):
+		case !w.isChecked && (!utf8.Valid(l.name) || !utf8.Valid(l.value)):
 			return NotUTF8, false
-		case i > 0 && bytes.Equal(b.labels[i-1].name, l.name):
+		case !w.isChecked && i > 0 && bytes.Equal(b.labels[i-1].name, l.name):
 			return DuplicateLabelName, false
 		case len(l.name) > w.lim.NameLength:
 			return LabelNameTooLong, false

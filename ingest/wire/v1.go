@@ -37,6 +37,8 @@ type Limits struct {
 	Sender splitmeta.Sender
 	// SplitLabel is the label that names the tenant of a series and of its metadata, or "".
 	SplitLabel string
+	// SplitValue, if not "", replaces the value of SplitLabel for all metadata.
+	SplitValue string
 	// Starts reports whether to keep a start timestamp of the series with the given hash. If it is
 	// nil, all start timestamps are dropped.
 	Starts func(hash uint64, start int64) bool
@@ -139,6 +141,8 @@ type walker struct {
 	// refused series, because a one-byte symbol reference can expand to a megabyte.
 	work    int
 	senders senderFinder
+	// isChecked is true if the current labels are sorted, distinct, not empty and in UTF-8.
+	isChecked bool
 }
 
 // walkSeries encodes one TimeSeries message of either protocol version. end is the offset in the

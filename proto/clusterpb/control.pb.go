@@ -597,7 +597,7 @@ type Report struct {
 	RefusedTenants []*RefusedTenant `protobuf:"bytes,150,rep,name=refused_tenants,json=refusedTenants,proto3" json:"refused_tenants,omitempty"`
 	// Other current causes of sample loss at this node, largest first.
 	TenantLosses []*TenantLoss `protobuf:"bytes,159,rep,name=tenant_losses,json=tenantLosses,proto3" json:"tenant_losses,omitempty"`
-	// The first few tenants whose OTLP resources can be merged into the same series.
+	// Unused since release 0.10.0.
 	UnpromotedAttributes []*UnpromotedAttributes `protobuf:"bytes,195,rep,name=unpromoted_attributes,json=unpromotedAttributes,proto3" json:"unpromoted_attributes,omitempty"`
 	// The first few tenants that have sent OTLP deltas in the last minutes, and whose OTLP scopes were merged.
 	DeltaMetrics []*TenantMetric `protobuf:"bytes,196,rep,name=delta_metrics,json=deltaMetrics,proto3" json:"delta_metrics,omitempty"`

@@ -5234,8 +5234,11 @@ type Cluster struct {
 	AcceptedBlocksMs int64 `protobuf:"varint,141,opt,name=accepted_blocks_ms,json=acceptedBlocksMs,proto3" json:"accepted_blocks_ms,omitempty"`
 	// Sorted by block. Requires cluster version 9.
 	WithdrawnLosses []*WithdrawnLoss `protobuf:"bytes,155,rep,name=withdrawn_losses,json=withdrawnLosses,proto3" json:"withdrawn_losses,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The time of the raise to cluster version 11, at which series gained the labels of their sources. It is 0 in a
+	// cluster that was created with that version.
+	SourceLabelsMs int64 `protobuf:"varint,156,opt,name=source_labels_ms,json=sourceLabelsMs,proto3" json:"source_labels_ms,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Cluster) Reset() {
@@ -5420,6 +5423,13 @@ func (x *Cluster) GetWithdrawnLosses() []*WithdrawnLoss {
 		return x.WithdrawnLosses
 	}
 	return nil
+}
+
+func (x *Cluster) GetSourceLabelsMs() int64 {
+	if x != nil {
+		return x.SourceLabelsMs
+	}
+	return 0
 }
 
 // WithdrawnLoss identifies a report of a missing block that an operator has declared false.
@@ -7145,7 +7155,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12!\n" +
 	"\frefusal_kind\x18\x06 \x01(\rR\vrefusalKind\x12#\n" +
 	"\rrefusal_field\x18\a \x01(\tR\frefusalField\x12\x16\n" +
-	"\x06digest\x18- \x01(\x04R\x06digest\"\xb2\b\n" +
+	"\x06digest\x18- \x01(\x04R\x06digest\"\xdd\b\n" +
 	"\aCluster\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12 \n" +
@@ -7174,7 +7184,8 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"evaluators\x12B\n" +
 	"\fbucket_claim\x18\x8c\x01 \x01(\v2\x1e.muster.cluster.v1.BucketClaimR\vbucketClaim\x12-\n" +
 	"\x12accepted_blocks_ms\x18\x8d\x01 \x01(\x03R\x10acceptedBlocksMs\x12L\n" +
-	"\x10withdrawn_losses\x18\x9b\x01 \x03(\v2 .muster.cluster.v1.WithdrawnLossR\x0fwithdrawnLosses\"D\n" +
+	"\x10withdrawn_losses\x18\x9b\x01 \x03(\v2 .muster.cluster.v1.WithdrawnLossR\x0fwithdrawnLosses\x12)\n" +
+	"\x10source_labels_ms\x18\x9c\x01 \x01(\x03R\x0esourceLabelsMs\"D\n" +
 	"\rWithdrawnLoss\x12\x14\n" +
 	"\x05block\x18\x01 \x01(\tR\x05block\x12\x1d\n" +
 	"\n" +

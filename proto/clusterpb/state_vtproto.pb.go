@@ -4143,6 +4143,13 @@ func (m *Cluster) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.SourceLabelsMs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.SourceLabelsMs))
+		i--
+		dAtA[i] = 0x9
+		i--
+		dAtA[i] = 0xe0
+	}
 	if len(m.WithdrawnLosses) > 0 {
 		for iNdEx := len(m.WithdrawnLosses) - 1; iNdEx >= 0; iNdEx-- {
 			size, err := m.WithdrawnLosses[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
@@ -7338,6 +7345,9 @@ func (m *Cluster) SizeVT() (n int) {
 			l = e.SizeVT()
 			n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
+	}
+	if m.SourceLabelsMs != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.SourceLabelsMs))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -19716,6 +19726,25 @@ func (m *Cluster) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 156:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field SourceLabelsMs", wireType)
+			}
+			m.SourceLabelsMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.SourceLabelsMs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

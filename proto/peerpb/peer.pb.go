@@ -280,6 +280,9 @@ type Share struct {
 	// With `question`: the share asks which series count towards the tenant's series limit on the store.
 	// The first sample of every other series gets SERIES_LIMIT. Requires cluster version 6.
 	FindActive bool `protobuf:"varint,110,opt,name=find_active,json=findActive,proto3" json:"find_active,omitempty"`
+	// With `find_active`, unless 0: the share asks instead which series have samples since this time, in Unix
+	// milliseconds. Requires cluster version 11.
+	FindSinceMs int64 `protobuf:"varint,112,opt,name=find_since_ms,json=findSinceMs,proto3" json:"find_since_ms,omitempty"`
 	// One entry per frame, or none. True if the series is active on its former replicas, so that the
 	// series limit does not apply. Requires cluster version 6.
 	Active []bool `protobuf:"varint,111,rep,packed,name=active,proto3" json:"active,omitempty"`
@@ -441,6 +444,13 @@ func (x *Share) GetFindActive() bool {
 		return x.FindActive
 	}
 	return false
+}
+
+func (x *Share) GetFindSinceMs() int64 {
+	if x != nil {
+		return x.FindSinceMs
+	}
+	return 0
 }
 
 func (x *Share) GetActive() []bool {
@@ -2194,7 +2204,7 @@ var File_peerpb_peer_proto protoreflect.FileDescriptor
 
 const file_peerpb_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x11peerpb/peer.proto\x12\x0emuster.peer.v1\"\xaa\x04\n" +
+	"\x11peerpb/peer.proto\x12\x0emuster.peer.v1\"\xce\x04\n" +
 	"\x05Share\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06tenant\x18\x02 \x01(\tR\x06tenant\x12 \n" +
@@ -2218,7 +2228,8 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\n" +
 	"due_before\x18_ \x01(\x03R\tdueBefore\x12\x1f\n" +
 	"\vfind_active\x18n \x01(\bR\n" +
-	"findActive\x12\x16\n" +
+	"findActive\x12\"\n" +
+	"\rfind_since_ms\x18p \x01(\x03R\vfindSinceMs\x12\x16\n" +
 	"\x06active\x18o \x03(\bR\x06active\x12\x16\n" +
 	"\x06frames\x18\x0f \x01(\fR\x06frames\x12\x16\n" +
 	"\x06packed\x18\x10 \x01(\fR\x06packed\x12 \n" +

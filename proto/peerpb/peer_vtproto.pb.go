@@ -51,6 +51,13 @@ func (m *Share) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.FindSinceMs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.FindSinceMs))
+		i--
+		dAtA[i] = 0x7
+		i--
+		dAtA[i] = 0x80
+	}
 	if len(m.Active) > 0 {
 		for iNdEx := len(m.Active) - 1; iNdEx >= 0; iNdEx-- {
 			i--
@@ -1833,6 +1840,9 @@ func (m *Share) SizeVT() (n int) {
 	if len(m.Active) > 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(len(m.Active))) + len(m.Active)*1
 	}
+	if m.FindSinceMs != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.FindSinceMs))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -3046,6 +3056,25 @@ func (m *Share) UnmarshalVT(dAtA []byte) error {
 				}
 			} else {
 				return fmt.Errorf("proto: wrong wireType = %d for field Active", wireType)
+			}
+		case 112:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field FindSinceMs", wireType)
+			}
+			m.FindSinceMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.FindSinceMs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
 			}
 		default:
 			iNdEx = preIndex
@@ -7494,6 +7523,25 @@ func (m *Share) UnmarshalVTUnsafe(dAtA []byte) error {
 				}
 			} else {
 				return fmt.Errorf("proto: wrong wireType = %d for field Active", wireType)
+			}
+		case 112:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field FindSinceMs", wireType)
+			}
+			m.FindSinceMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.FindSinceMs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
 			}
 		default:
 			iNdEx = preIndex

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 
 	"github.com/muster-metrics/muster/api/prom/pieces"
+	"github.com/muster-metrics/muster/proto/temporality"
 	"github.com/muster-metrics/muster/tsdb/budget"
 	"github.com/muster-metrics/muster/tsdb/dedup"
 )
@@ -84,8 +85,9 @@ func (m *Meter) Start(stmt *parser.EvalStmt) error {
 	m.keepsSeries = m.keepsSeries || m.Reduce
 	m.hasExactTimes = stmt.Start.Unix() >= 0 && pieces.IsOrdinaryTime(stmt.End)
 	m.estimate = m.compile(stmt.Expr, w)
-	parser.Inspect(stmt.Expr, func(node parser.Node, _ []parser.Node) error {
+	parser.Inspect(stmt.Expr, func(node parser.Node, path []parser.Node) error {
 		if s, ok := node.(*parser.VectorSelector); ok {
+			m.selectors[s].counterFunction = temporality.CounterFunction(path)
 			m.pending = append(m.pending, m.selectors[s])
 		}
 		return nil
@@ -169,6 +171,10 @@ type meteredSet struct {
 func (s meteredSet) Next() bool {
 	if s.SeriesSet.Next() {
 		r := s.At().(*dedup.Series)
+		if err := temporality.Check(s.into.counterFunction, r.Lset); err != nil {
+			s.into.refusal = err
+			return false
+		}
 		s.into.add(r)
 		if s.meter.keepsSeries {
 			s.into.series = append(s.into.series, r)
@@ -177,6 +183,13 @@ func (s meteredSet) Next() bool {
 	}
 	_ = s.meter.update() // ignore the error here, because the set's Err method returns it
 	return false
+}
+
+func (s meteredSet) Err() error {
+	if s.into.refusal != nil {
+		return s.into.refusal
+	}
+	return s.SeriesSet.Err()
 }
 
 // hook links a PromQL function call to its query. Functions receive only their arguments and no

@@ -191,6 +191,9 @@ type selection struct {
 	forecast   Forecast
 	results    *results // nil if the engine must get the samples
 
+	counterFunction string // see temporality.CounterFunction
+	refusal         error  // set if that function would read deltas
+
 	shape       shape
 	chunks      float64 // number of chunks in all series
 	windowBytes float64 // largest memory use of one series' samples within the lookback

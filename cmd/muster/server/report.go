@@ -125,7 +125,6 @@ func (r *localReport) Report(out *clusterpb.Report) {
 		})
 	}
 	out.TenantLosses = r.ingest.Account.Losses(maxReportedTenants)
-	out.UnpromotedAttributes = r.ingest.Account.UnpromotedAttributes(maxReportedTenants)
 	out.DeltaMetrics, out.MergedScopes = r.ingest.Account.MisleadingMetrics(maxReportedTenants)
 	out.Emptied, out.RemovalProgress = r.evacuator.Progress()
 	out.KeptStores = r.custodian.KeptStores()

@@ -43,15 +43,17 @@ func (v *viewBuilder) build(st *state.State) *view.View {
 	}
 	v.rings = rings
 	out := &view.View{
-		Revision:        st.Revision(),
-		SlotsChanged:    moved,
-		AutoCreate:      st.Settings().GetAutoCreateTenants(),
-		FloatsOnly:      !st.Supports(state.NonFloatSamples),
-		RecordsFills:    st.Supports(state.RecordedFills),
-		FindsActive:     st.Supports(state.MovedSeries),
-		SplitLabel:      st.Settings().GetSplitTenantLabel(),
-		KeepsSplitLabel: st.Settings().GetKeepSplitLabel(),
-		Admit:           v.admit,
+		Revision:         st.Revision(),
+		SlotsChanged:     moved,
+		AutoCreate:       st.Settings().GetAutoCreateTenants(),
+		FloatsOnly:       !st.Supports(state.NonFloatSamples),
+		RecordsFills:     st.Supports(state.RecordedFills),
+		FindsActive:      st.Supports(state.MovedSeries),
+		SourceLabels:     st.Supports(state.SourceLabels),
+		SourceLabelsFrom: st.Cluster().GetSourceLabelsMs(),
+		SplitLabel:       st.Settings().GetSplitTenantLabel(),
+		KeepsSplitLabel:  st.Settings().GetKeepSplitLabel(),
+		Admit:            v.admit,
 		Tenant: func(id string) (view.Tenant, bool) {
 			if t := st.Tenant(id); t != nil {
 				return tenantOf(st, &v.rules, t), true
