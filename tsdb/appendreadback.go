@@ -106,10 +106,11 @@ func (r readBack) compare(group []deferredSample, it chunkenc.Iterator) error {
 	if it == nil {
 		return nil
 	}
+	c := cursor{Iterator: it}
 	for k := range group {
 		s := &group[k]
-		s.checkStart(it)
-		at := it.Seek(s.t)
+		s.checkStart(&c)
+		at := c.advance(s.t)
 		if at == chunkenc.ValNone || it.AtT() != s.t {
 			continue
 		}
@@ -119,6 +120,25 @@ func (r readBack) compare(group []deferredSample, it chunkenc.Iterator) error {
 		s.differs = s.differs || !same && (!r.zeroes || !there.isZero())
 	}
 	return it.Err()
+}
+
+// A cursor seeks only once, and then advances with Next, because each Seek of a chain visits all its iterators.
+type cursor struct {
+	chunkenc.Iterator
+	hasBegun bool
+	at       chunkenc.ValueType
+}
+
+// advance is like Seek.
+func (c *cursor) advance(t int64) chunkenc.ValueType {
+	if !c.hasBegun {
+		c.hasBegun = true
+		c.at = c.Seek(t)
+	}
+	for c.at != chunkenc.ValNone && c.AtT() < t {
+		c.at = c.Next()
+	}
+	return c.at
 }
 
 // chain merges several iterators into one, and returns nil if there are none.

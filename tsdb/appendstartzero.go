@@ -124,8 +124,8 @@ func (s *deferredSample) beginReadBack(before []deferredSample) {
 
 // checkStart uses an iterator over the stored samples to determine whether an out-of-order sample
 // is the first since its series' start timestamp.
-func (s *deferredSample) checkStart(it chunkenc.Iterator) {
-	if s.startIsNew && it.Seek(s.start) != chunkenc.ValNone {
+func (s *deferredSample) checkStart(it *cursor) {
+	if s.startIsNew && it.advance(s.start) != chunkenc.ValNone {
 		s.startIsNew = it.AtT() >= s.t
 	}
 }
