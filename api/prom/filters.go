@@ -5,16 +5,37 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 )
 
 // maxUnusedForm is the number of bytes of a form that are searched for filters if the method has no use for a form.
 const maxUnusedForm = 16 << 10
 
-var errFilter = errors.New("muster does not apply this filter, and the result would not be restricted: give each customer a tenant")
+var (
+	errFilter      = errors.New("muster does not apply this filter, and the result would not be restricted: give each customer a tenant")
+	errUnsupported = errors.New("muster does not apply this parameter here, so the result would not be the requested one: remove it")
+)
 
-// RefuseFilters wraps a handler so that it refuses VictoriaMetrics' label filters, with which proxies confine their
-// customers. The form of a POST is checked by readForm, which accounts for its memory.
+// unsupported lists the parameters with which VictoriaMetrics and Thanos select or change data. Those that only choose
+// how they compute a result, such as nocache, dedup and max_source_resolution, are accepted.
+var unsupported = []string{"round_digits", "max_lookback", "latency_offset", "storeMatch", "replicaLabels"}
+
+// unsupportedOn lists further such parameters by path.
+var unsupportedOn = map[string][]string{
+	"/api/v1/query":           {"match"},
+	"/api/v1/query_range":     {"match"},
+	"/api/v1/query_exemplars": {"match"},
+	"/api/v1/read":            {"match"},
+	"/api/v1/metadata":        {"match"},
+	"/api/v1/alerts":          {"match"},
+	"/api/v1/status/tsdb":     {"match", "date", "focusLabel", "topN"},
+	federatePath:              {"start", "end"},
+}
+
+// RefuseFilters wraps a handler so that it refuses the parameters that it would otherwise ignore, such as
+// VictoriaMetrics' label filters, with which proxies confine their customers. The form of a POST is checked by
+// readForm, which accounts for its memory.
 func RefuseFilters(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		params := r.URL.RawQuery
@@ -23,9 +44,9 @@ func RefuseFilters(next http.Handler) http.Handler {
 			params += "&" + string(form)
 		}
 		for pair := range strings.SplitSeq(params, "&") { // url.ParseQuery would skip a filter with a malformed value
-			name, _, _ := strings.Cut(pair, "=")
+			name, value, _ := strings.Cut(pair, "=")
 			name, _ = url.QueryUnescape(name)
-			if err := refuseFilter(name); err != nil {
+			if err := refuseFilter(r.URL.Path, name, value); err != nil {
 				sendError(w, apiErrorOf(err))
 				return
 			}
@@ -34,10 +55,22 @@ func RefuseFilters(next http.Handler) http.Handler {
 	})
 }
 
-// refuseFilter returns an error if a parameter is a label filter.
-func refuseFilter(param string) error {
-	if name, _, _ := strings.Cut(param, "["); name == "extra_label" || name == "extra_filters" {
+// refuseFilter returns an error if a parameter would select or change data, but is not applied.
+func refuseFilter(path, param, value string) error {
+	name, _, _ := strings.Cut(param, "[")
+	switch {
+	case name == "extra_label" || name == "extra_filters":
 		return badParam(param, errFilter)
+	case value == "":
+		return nil
+	case slices.Contains(unsupported, name) || slices.Contains(unsupportedOn[path], name):
+		return badParam(param, errUnsupported)
+	case param == "match" && takesSelectors(path):
+		return badParam(param, errors.New("write match[]"))
 	}
 	return nil
+}
+
+func takesSelectors(path string) bool {
+	return path == federatePath || path == "/api/v1/series" || path == "/api/v1/rules" || strings.HasPrefix(path, "/api/v1/label")
 }

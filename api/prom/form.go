@@ -38,8 +38,8 @@ func readForm(w http.ResponseWriter, r *http.Request, account *budget.Account) e
 	if r.MultipartForm != nil && len(r.MultipartForm.File) > 0 {
 		return apiError{http.StatusUnsupportedMediaType, "bad_data", errors.New("the body contains files: send the parameters as fields")}
 	}
-	for param := range r.Form {
-		if err := refuseFilter(param); err != nil {
+	for param, values := range r.Form {
+		if err := refuseFilter(r.URL.Path, param, cmp.Or(values...)); err != nil {
 			return err
 		}
 	}

@@ -194,18 +194,19 @@ type completeness struct {
 	noCluster    bool     // whether this node belongs to no cluster
 	memberBusy   bool     // whether other reads kept a member from responding, so that a later retry may help
 	// memberSkipped is true if the query did not wait for a slow member.
-	memberSkipped bool
-	outdated      bool        // whether the cluster changed during the query, so that a retry may help
-	disputed      bool        // whether members have conflicting values for a timestamp, so that a rerun must pick the majority's value
-	undecided     bool        // whether the result may contain a value whose write was refused
-	tiedSeries    []string    // some of the series that have such a value
-	lostVotes     int         // number of replicas that cannot vote on a conflicting value because they lost their data; set only if values conflict
-	lostTenant    bool        // whether the tenant does not exist, and a cluster recovery may have lost it
-	failedBucket  *bucketRead // the failed read from the bucket that ends last, or nil
-	uploadsUnread bool        // whether neither the members nor the gateways are known to have some recent uploads
-	bucketNotes   warningList // warnings about samples that may be missing from the bucket's part of the result
-	state         *state.State
-	stateChanged  bool // whether the control state changed after the query sent its requests to the members
+	memberSkipped             bool
+	outdated                  bool        // whether the cluster changed during the query, so that a retry may help
+	disputed                  bool        // whether members have conflicting values for a timestamp, so that a rerun must pick the majority's value
+	undecided                 bool        // whether the result may contain a value whose write was refused
+	tiedInBucket, tiedOnNodes bool        // see dedup.Votes.Sources
+	tiedSeries                []string    // some of the series that have such a value
+	lostVotes                 int         // number of replicas that cannot vote on a conflicting value because they lost their data; set only if values conflict
+	lostTenant                bool        // whether the tenant does not exist, and a cluster recovery may have lost it
+	failedBucket              *bucketRead // the failed read from the bucket that ends last, or nil
+	uploadsUnread             bool        // whether neither the members nor the gateways are known to have some recent uploads
+	bucketNotes               warningList // warnings about samples that may be missing from the bucket's part of the result
+	state                     *state.State
+	stateChanged              bool // whether the control state changed after the query sent its requests to the members
 }
 
 // checkComplete waits until this node has applied the highest revision that any member reported, and
@@ -236,6 +237,7 @@ func (q *query) checkComplete(ctx context.Context, read readPointResult) complet
 	}
 	v.tiedSeries = q.votes.Undecided(failedCount + v.lostVotes)
 	v.undecided = len(v.tiedSeries) > 0
+	v.tiedInBucket, v.tiedOnNodes = q.votes.Sources()
 	if len(v.missing) > 0 {
 		v.missing = append(v.missing, q.memberErrors()...)
 		if len(v.damaged) > 0 {

@@ -129,7 +129,10 @@ func (v completeness) warnings() (all warningList) {
 		}
 		all.add(cause.LostBeforeUpload, "samples may be missing from the bucket, because nodes lost data or power before the upload: "+state.ShortList(periods))
 	}
-	if v.undecided {
+	if v.undecided && v.tiedInBucket {
+		all.add(cause.ConflictingValues, bucketConflictText(v.tiedSeries))
+	}
+	if v.undecided && (v.tiedOnNodes || !v.tiedInBucket) {
 		all.add(cause.ConflictingValues, undecidedText(v.tiedSeries...))
 	}
 	if v.uploadsUnread {
@@ -172,4 +175,9 @@ func powerCutText(st *state.State, all map[powerCut]bool) string {
 func undecidedText(series ...string) string {
 	return "replicas have different values for the same series and timestamp, and the result may contain a value that was refused: " +
 		"no majority is known for " + strings.Join(series, ", ") + "; start the nodes that are not responding, or ask for a shorter range or fewer series"
+}
+
+func bucketConflictText(series []string) string {
+	return "blocks in the bucket have different values for the same series and timestamp, such as in " + strings.Join(series, ", ") +
+		": imports or backfills overlap, or replicas had no majority before their upload; undo one of the imports in `muster bucket imports`, or delete the samples"
 }

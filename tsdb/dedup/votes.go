@@ -38,7 +38,13 @@ type Votes struct {
 
 	mu      sync.Mutex
 	closest []seriesLead // the series with the smallest leads, in ascending order
+	// inBucket is true if only the bucket's blocks have some values without a majority, and onNodes if nodes have
+	// conflicting values.
+	inBucket, onNodes atomic.Bool
 }
+
+// Sources reports whether blocks in the bucket conflict with each other, and whether nodes have conflicting values.
+func (v *Votes) Sources() (bucket, nodes bool) { return v.inBucket.Load(), v.onNodes.Load() }
 
 // seriesLead is the smallest vote.Value.Lead of the values that were returned for a series.
 type seriesLead struct {
@@ -99,6 +105,7 @@ func (v *Votes) choose(ls labels.Labels, rows []*chunkRow, greatest *chunkRow) *
 	v.Disputed.Store(true)
 	if v.Mode != CountVotes {
 		if v.Mode == SkipVotes {
+			v.onNodes.Store(true)
 			v.record(ls, -1)
 		}
 		return greatest
@@ -109,6 +116,11 @@ func (v *Votes) choose(ls labels.Labels, rows []*chunkRow, greatest *chunkRow) *
 		if !value.Outvoted && (best < 0 || byValue[i].compare(byValue[best]) > 0) {
 			best = i
 		}
+	}
+	if !poll.IsOnlyInBucket() {
+		v.onNodes.Store(true)
+	} else if poll.Values[best].Lead < 0 {
+		v.inBucket.Store(true)
 	}
 	v.record(ls, poll.Values[best].Lead)
 	return byValue[best]

@@ -62,6 +62,11 @@ func (p *Poll) Voters() (nodes uint32) {
 	return nodes
 }
 
+// IsOnlyInBucket reports whether no node has any of the values.
+func (p *Poll) IsOnlyInBucket() bool {
+	return !slices.ContainsFunc(p.Values, func(v Value) bool { return !v.isOnlyInBucket() })
+}
+
 // Abstainers returns the nodes that have only the record of a tie. Such a node may have lost its vote
 // in a gap that is now closed, so Count deducts it from the lead.
 func (p *Poll) Abstainers() uint32 { return p.tied &^ p.Voters() }
