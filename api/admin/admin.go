@@ -101,6 +101,8 @@ type Config struct {
 	TenantSeries func(ctx context.Context, ids []string) (series map[string]int64, missing []string)
 	// CountSeries counts the series for the dry run of a deletion. If it is nil, nothing is counted.
 	CountSeries SeriesCounter
+	// Relabel finds the series that a change of relabel merges. If it is nil, there is no such warning.
+	Relabel Relabeler
 	// RetentionSizes measures a tenant's recent samples for each entry of a list, and returns the members that did not
 	// respond. It may be nil.
 	RetentionSizes func(ctx context.Context, tenant string, list *clusterpb.SeriesRetention) (sizes []EntrySizes, missing []string)

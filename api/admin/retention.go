@@ -193,7 +193,7 @@ func (a *api) putAnswer(r *http.Request, cmd *clusterpb.Command, tenant string, 
 	if next, result := st.Apply(st.Revision()+1, &clusterpb.Command{Change: cmd.GetChange(), TimeMs: now}); result.Refusal == nil {
 		var ofList []string
 		answer.SeriesRetention, ofList = a.seriesRetentionEffect(r, st, next, tenant, now)
-		answer.Warnings = slices.Concat(warn(st, next), a.movedSeriesWarnings(st, next, tenant), ofList)
+		answer.Warnings = slices.Concat(warn(st, next), a.mergedSeriesWarnings(r, st, next, tenant), a.movedSeriesWarnings(st, next, tenant), ofList)
 		if st.Supports(state.BucketRetention) {
 			answer.BucketOutcome = BucketOutcome{a.shorterBucketRetention(ctx, st, next, tenant, now), bucketRetentionNote(st, next, tenant)}
 		}

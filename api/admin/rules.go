@@ -205,7 +205,7 @@ func (a *rulesAPI) changeRules(r *http.Request, o RulesRequest) (change, error) 
 		current: func(now *state.State) (object, error) { return a.files(r, now) },
 		answer: func(out Outcome) any {
 			hasEvent := !out.DryRun && a.node.State().Event(out.Revision) != nil
-			return ChangedRules{out, len(changes) == 0 && !hasEvent, changes, FieldWarnings{append(a.ruleWarnings(st, cmd), doubled...)}}
+			return ChangedRules{out, len(changes) == 0 && !hasEvent, changes, FieldWarnings{append(a.ruleWarnings(r, st, cmd), doubled...)}}
 		},
 	}, nil
 }
@@ -215,9 +215,13 @@ func isAccepted(st *state.State, cmd *clusterpb.Command) bool {
 	return result.Refusal == nil
 }
 
-// checkUploads parses and measures files. It stops at the cluster's room, which bounds the work for a request.
+// maxRuleFaults is the number of errors after which no further file is checked.
+const maxRuleFaults = 500
+
+// checkUploads parses and measures files, and lists the errors of all. It stops at the cluster's room, which bounds the work for a request.
 func checkUploads(st *state.State, tenant string, uploads []RuleUpload) (files []*clusterpb.RuleFile, err error) {
 	total := 0
+	var faults []string
 	for _, u := range uploads {
 		name := u.displayName()
 		if err := state.CheckNamespace(u.Namespace); err != nil {
@@ -228,15 +232,24 @@ func checkUploads(st *state.State, tenant string, uploads []RuleUpload) (files [
 		}
 		f, err := rules.Check(st, tenant, u.Namespace, []byte(*u.Text))
 		if err != nil {
-			p := bad("files", "%s: %v", name, err)
-			p.Next = "correct the file and apply it again; nothing was changed"
-			return nil, p
+			for line := range strings.SplitSeq(err.Error(), "\n") {
+				faults = append(faults, name+": "+line)
+			}
+			total += len(*u.Text)
 		}
 		total += max(f.SizeVT(), int(f.GetExpandedBytes()))
+		if len(faults) > 0 && (total > state.MaxClusterRuleBytes || len(faults) > maxRuleFaults) {
+			break
+		}
 		if total > state.MaxClusterRuleBytes {
 			return nil, bad("files", "the files exceed the cluster's room of %d MiB with YAML aliases expanded: remove or shorten files", state.MaxClusterRuleBytes>>20)
 		}
 		files = append(files, f)
+	}
+	if len(faults) > 0 {
+		p := bad("files", "%s", strings.Join(faults, "\n"))
+		p.Next = "correct the file and apply it again; nothing was changed"
+		return nil, p
 	}
 	return files, nil
 }
@@ -318,7 +331,7 @@ func namespaceChanges(st *state.State, put *clusterpb.PutRules) []NamespaceChang
 }
 
 // ruleWarnings returns the reasons why the uploaded rules would not take full effect.
-func (a *rulesAPI) ruleWarnings(st *state.State, cmd *clusterpb.Command) []string {
+func (a *rulesAPI) ruleWarnings(r *http.Request, st *state.State, cmd *clusterpb.Command) []string {
 	if len(cmd.GetPutRules().GetFiles()) == 0 {
 		return nil
 	}
@@ -330,14 +343,24 @@ func (a *rulesAPI) ruleWarnings(st *state.State, cmd *clusterpb.Command) []strin
 	}
 	a.checkAlertmanager(&w, next, id)
 	files := cmd.GetPutRules().GetFiles()
-	for _, f := range files {
-		w.add(rules.SplitLabelWarnings(next, id, f))
-	}
-	w.add(rules.IgnoredFieldNotes(files))
+	w.add(rules.SplitLabelWarnings(next, id, files...))
+	w.add(rules.TenantLabelWarnings(next, id, files, func(label string) bool { return a.hasLabel(r, id, label) }))
+	w.add(rules.VmalertWarnings(files))
 	w.add(rules.LookbackWarnings(files, next.RuleOptions(next.Tenant(id)).QueryOffset))
 	w.add(seriesretention.Compile(next.Tenant(id)).ReachWarnings(files))
 	w.add(a.recordedSeriesWarnings(st, next, id, files))
 	return w.lines
+}
+
+// hasLabel reports whether an active series of a tenant is known to have a label.
+func (a *api) hasLabel(r *http.Request, tenant, label string) bool {
+	if a.cfg.CountSeries == nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), maxDoubledSearch)
+	defer cancel()
+	counts, _ := a.countRecent(ctx, tenant, label, metricNameOf)
+	return len(counts) > 0
 }
 
 // checkAlertmanager names the nodes that cannot send a tenant's alerts.

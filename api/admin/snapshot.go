@@ -94,7 +94,7 @@ func (a *lifecycleAPI) postSnapshot(w http.ResponseWriter, r *http.Request, dry 
 	keptNotes := a.keptDataNotes(r.Context(), archive.State, options)
 	st := a.node.State()
 	next := afterRestore(st, archive, options)
-	refusedSenders := a.senderWarnings(r.Context(), st, next)
+	ofSenders := append(a.senderWarnings(r.Context(), st, next), a.mergedSeriesWarnings(r, st, next, "")...)
 	c := callerOf(r)
 	ctx, cancel := context.WithTimeout(r.Context(), a.cfg.ChangeTimeout)
 	defer cancel()
@@ -111,7 +111,7 @@ func (a *lifecycleAPI) postSnapshot(w http.ResponseWriter, r *http.Request, dry 
 		Outcome:  outcomeOf(res.Answer),
 	}
 	out.Notes = append(out.Notes, keptNotes...)
-	out.Warnings = slices.Concat(refusedSenders, res.Difference.Warnings, a.restoreWarnings(archive.State, res.Difference.Objects), restoredRetentionWarnings(st, next))
+	out.Warnings = slices.Concat(ofSenders, res.Difference.Warnings, a.restoreWarnings(archive.State, res.Difference.Objects), restoredRetentionWarnings(st, next))
 	out.Warnings = append(out.Warnings, a.restoredSeriesWarnings(st, next)...)
 	out.DryRun = dry
 	if res.Answer == nil {

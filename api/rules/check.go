@@ -30,14 +30,42 @@ const (
 	maxTotalDepth = 4_000_000
 )
 
-// Check validates a tenant's rule file, and returns it in the form that PutRules takes. An error has the line, group
-// and rule of the first problem; the caller adds the file's name.
-func Check(st *state.State, tenant, namespace string, raw []byte) (*clusterpb.RuleFile, error) {
-	return check(st, tenant, namespace, raw, true)
+// maxListedErrors limits the errors of one file.
+const maxListedErrors = 100
+
+// Errors lists the faults of a rule file, in the order of their lines.
+type Errors []error
+
+// Error returns one line for each fault.
+func (all Errors) Error() string {
+	var lines []string
+	for _, err := range all[:min(len(all), maxListedErrors)] {
+		lines = append(lines, err.Error())
+	}
+	if len(all) > maxListedErrors {
+		lines = append(lines, fmt.Sprintf("and %d more errors", len(all)-maxListedErrors))
+	}
+	return strings.Join(lines, "\n")
 }
 
-// check is like Check. Unless the text itself is stored, it may have fields that some nodes cannot decode.
-func check(st *state.State, tenant, namespace string, raw []byte, storesText bool) (*clusterpb.RuleFile, error) {
+// Check validates a tenant's rule file, and returns it in the form that PutRules takes. An error has one line for each
+// problem, with its line, group and rule; the caller adds the file's name.
+func Check(st *state.State, tenant, namespace string, raw []byte) (*clusterpb.RuleFile, error) {
+	return check(st, tenant, namespace, raw, uploadedFile)
+}
+
+// An origin says where a text comes from.
+type origin int
+
+const (
+	uploadedFile origin = iota
+	// uploadedGroup is not stored as it is, so it may have fields that some nodes cannot decode.
+	uploadedGroup
+	// editedFile has stored groups, which may have placeholders and unknown fields in templates.
+	editedFile
+)
+
+func check(st *state.State, tenant, namespace string, raw []byte, from origin) (*clusterpb.RuleFile, error) {
 	if err := state.CheckNamespace(namespace); err != nil {
 		return nil, err
 	}
@@ -49,19 +77,18 @@ func check(st *state.State, tenant, namespace string, raw []byte, storesText boo
 		return nil, fmt.Errorf("the file has %d bytes, the limit is %d: split the file", len(text), state.MaxRuleFileBytes)
 	}
 	file, err := rulefile.Parse(string(text))
-	if err != nil {
-		return nil, explainRuleFile(text, err)
+	experimental := st.TenantConfig(st.Tenant(tenant)).ExperimentalFunctions
+	c := &fileChecker{state: st, origin: from, parser: parser.NewParser(parser.Options{EnableExperimentalFunctions: experimental})}
+	c.errors = explainRuleFile(text, err)
+	if err := checkForeignFields(st, file); from != uploadedGroup && err != nil {
+		c.errors = append(c.errors, err)
 	}
-	if err := checkForeignFields(st, file); storesText && err != nil {
-		return nil, err
+	for i := 0; from != editedFile && i < len(file.Documents); i++ {
+		c.errors = append(c.errors, usertext.Placeholders(file.Documents[i])...)
 	}
 	checked := &clusterpb.RuleFile{Namespace: namespace, Text: string(text), ExpandedBytes: uint32(file.ExpandedBytes)}
-	experimental := st.TenantConfig(st.Tenant(tenant)).ExperimentalFunctions
-	c := &fileChecker{state: st, parser: parser.NewParser(parser.Options{EnableExperimentalFunctions: experimental})}
-	for _, g := range file.Groups {
-		if err := c.checkGroup(g, file.Positions[g.Name]); err != nil {
-			return nil, err
-		}
+	for i, g := range file.Groups {
+		c.checkGroup(g, file.Positions[i])
 		checked.Rules += uint32(max(len(g.Rules), 1)) // an empty group is evaluated too
 		for _, r := range g.Rules {
 			if r.Alert != "" {
@@ -69,16 +96,45 @@ func check(st *state.State, tenant, namespace string, raw []byte, storesText boo
 			}
 		}
 	}
+	if len(c.errors) > 0 {
+		slices.SortStableFunc(c.errors, func(a, b error) int { return cmp.Compare(lineOf(a), lineOf(b)) })
+		return nil, c.errors
+	}
 	return checked, nil
 }
 
-// explainRuleFile explains a decoding error. A trace of pasting is only a hint, because annotations may contain
-// Markdown and typographic spaces.
-func explainRuleFile(text []byte, err error) error {
-	if pasted := usertext.CheckPasted(text); pasted != nil {
-		return fmt.Errorf("%w (possible cause: %w)", usertext.Explain(nil, err), pasted)
+// lineOf returns the line with which an error starts, or 0.
+func lineOf(err error) int {
+	text, _, _ := strings.Cut(strings.TrimPrefix(err.Error(), "line "), ":")
+	line, _ := strconv.Atoi(text)
+	return line
+}
+
+// splitJoined returns the errors that errors.Join has combined.
+func splitJoined(err error) (all []error) {
+	joined, ok := err.(interface{ Unwrap() []error }) //nolint:errorlint // a wrapped list is one error
+	if !ok {
+		return []error{err}
 	}
-	return usertext.Explain(text, err)
+	for _, one := range joined.Unwrap() {
+		all = append(all, splitJoined(one)...)
+	}
+	return all
+}
+
+// explainRuleFile explains the errors of decoding. A trace of pasting is only a hint, because annotations may contain
+// Markdown and typographic spaces.
+func explainRuleFile(text []byte, err error) []error {
+	if err == nil {
+		return nil
+	}
+	all := splitJoined(err)
+	if pasted := usertext.CheckPasted(text); pasted != nil {
+		all[0] = fmt.Errorf("%w (possible cause: %w)", usertext.Explain(nil, all[0]), pasted)
+	} else {
+		all[0] = usertext.Explain(text, all[0]) // an error of YAML's syntax is the only one
+	}
+	return all
 }
 
 // A fileChecker checks the rules of one file, and adds up their cost.
@@ -88,25 +144,34 @@ type fileChecker struct {
 	patterns     budget.Patterns
 	spentBudgets int
 	totalDepth   int
+	origin       origin
+	errors       Errors
 }
 
-func (c *fileChecker) checkGroup(g rulefmt.RuleGroup, group rulefile.Position) error {
+// isExhausted reports whether the file has used up a limit on its cost. Its other rules are then not checked.
+func (c *fileChecker) isExhausted() bool {
+	return c.spentBudgets >= maxPatternBudgets || c.totalDepth > maxTotalDepth
+}
+
+func (c *fileChecker) checkGroup(g rulefmt.RuleGroup, group rulefile.Position) {
 	for _, name := range slices.Sorted(maps.Keys(g.Labels)) {
 		if !model.UTF8Validation.IsValidLabelName(name) || name == model.MetricNameLabel {
-			return group.Wrap(group.Parts[fmt.Sprintf("label %q", name)], fmt.Errorf("invalid label name %q", name))
+			c.errors = append(c.errors, group.Wrap(group.Parts[fmt.Sprintf("label %q", name)], fmt.Errorf("invalid label name %q", name)))
 		}
 	}
-	for i, r := range g.Rules {
-		at := group.Rules[i]
+	for i := 0; i < len(g.Rules) && !c.isExhausted(); i++ {
+		r, at := g.Rules[i], group.Rules[i]
+		if at.IsPartial && (r.Expr == "" || r.Alert+r.Record == "") { // the error of decoding explains the missing field
+			continue
+		}
 		if err := c.checkExpression(r.Expr); err != nil {
-			return at.Wrap(at.Parts["expr"], printableError(err))
+			c.errors = append(c.errors, at.Wrap(at.Parts["expr"], printableError(err)))
 		}
-		if err := c.checkRule(r, g.Labels); err != nil {
+		for _, err := range c.checkRule(r, g.Labels) {
 			part, _, _ := strings.Cut(err.Error(), ": ") // a template's error starts with its label or annotation
-			return at.Wrap(cmp.Or(at.Parts[part], group.Parts[part]), printableError(err))
+			c.errors = append(c.errors, at.Wrap(cmp.Or(at.Parts[part], group.Parts[part]), printableError(err)))
 		}
 	}
-	return nil
 }
 
 func (c *fileChecker) checkExpression(text string) error {
@@ -139,7 +204,7 @@ func (c *fileChecker) charge(add func() error) error {
 		return err
 	}
 	c.spentBudgets++
-	if c.spentBudgets == maxPatternBudgets {
+	if c.spentBudgets >= maxPatternBudgets {
 		return errors.New("the file's regular expressions are too expensive to compile: simplify them, or split the file")
 	}
 	c.patterns = budget.Patterns{}
@@ -147,26 +212,53 @@ func (c *fileChecker) charge(add func() error) error {
 }
 
 // checkRule checks everything but the rule's expression.
-func (c *fileChecker) checkRule(r rulefmt.Rule, groupLabels map[string]string) error {
+func (c *fileChecker) checkRule(r rulefmt.Rule, groupLabels map[string]string) (errs []error) {
 	r.Expr = "0" // avoids parsing the expression again
-	if problems := r.Validate(rulefmt.RuleNode{}, model.UTF8Validation, c.parser); len(problems) > 0 {
-		first := slices.MinFunc(problems, func(a, b rulefmt.WrappedError) int { return cmp.Compare(a.Error(), b.Error()) })
-		return first.Unwrap()
+	for _, problem := range r.Validate(rulefmt.RuleNode{}, model.UTF8Validation, c.parser) {
+		errs = append(errs, problem.Unwrap())
 	}
-	if r.Alert == "" {
-		return nil
+	slices.SortFunc(errs, func(a, b error) int { return cmp.Compare(a.Error(), b.Error()) })
+	if r.Alert == "" || c.isExhausted() {
+		return errs
 	}
 	merged := map[string]string{}
 	maps.Copy(merged, groupLabels)
 	maps.Copy(merged, r.Labels)
-	cost, err := rulefile.TemplateCost(merged, r.Annotations)
-	if err != nil {
-		return err
+	annotations := maps.Clone(r.Annotations)
+	for range maxTemplateErrors {
+		omitFaulty(merged, "label", errs)
+		omitFaulty(annotations, "annotation", errs)
+		cost, err := rulefile.TemplateCost(merged, annotations)
+		if err == nil {
+			return append(errs, c.checkTemplates(cost)...)
+		}
+		errs = append(errs, err)
+	}
+	return errs
+}
+
+// maxTemplateErrors limits how often the templates of one rule are analysed again without a faulty one.
+const maxTemplateErrors = 8
+
+// omitFaulty removes the labels or annotations that have errors.
+func omitFaulty(templates map[string]string, noun string, errs []error) {
+	for _, err := range errs {
+		rest, isPart := strings.CutPrefix(err.Error(), noun+" ")
+		quoted, _ := strconv.QuotedPrefix(rest)
+		if name, bad := strconv.Unquote(quoted); isPart && bad == nil {
+			delete(templates, name)
+		}
+	}
+}
+
+func (c *fileChecker) checkTemplates(cost rulefile.Cost) (errs []error) {
+	if c.origin != editedFile {
+		errs = cost.UnknownFields
 	}
 	if cost.DefinesTemplates && !c.state.Supports(state.NamedTemplates) {
-		return fmt.Errorf("define and block need cluster version %d: upgrade all nodes, or write the text in place", state.NamedTemplates)
+		errs = append(errs, fmt.Errorf("define and block need cluster version %d: upgrade all nodes, or write the text in place", state.NamedTemplates))
 	}
-	return c.charge(func() error {
+	err := c.charge(func() error {
 		for _, pattern := range cost.Patterns {
 			if _, err := c.patterns.Add(pattern); err != nil {
 				return err
@@ -174,6 +266,10 @@ func (c *fileChecker) checkRule(r rulefmt.Rule, groupLabels map[string]string) e
 		}
 		return nil
 	})
+	if err != nil {
+		errs = append(errs, err)
+	}
+	return errs
 }
 
 // printableError shortens an error and replaces its control characters. Prometheus' errors repeat the user's text.

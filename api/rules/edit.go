@@ -104,7 +104,7 @@ func (e *edit) readGroup(ctx context.Context, body io.Reader) error {
 	}
 	defer done()
 	text := groupPrefix + strings.ReplaceAll(documentStart.ReplaceAllString(string(raw), "$1"), "\n", "\n ")
-	file, err := check(e.cluster.State(), e.tenant, e.namespace, []byte(text), false) // plan stores only Prometheus' fields
+	file, err := check(e.cluster.State(), e.tenant, e.namespace, []byte(text), uploadedGroup)
 	if err != nil {
 		return refusef(http.StatusBadRequest, "invalid rule group: %s", lineNumber.ReplaceAllStringFunc(err.Error(), lineInBody))
 	}
@@ -212,7 +212,7 @@ func (e *edit) plan(ctx context.Context, st *state.State) (*clusterpb.PutRules, 
 		return nil, err
 	}
 	e.bytes = max(e.bytes, len(text))
-	file, err := Check(st, e.tenant, e.namespace, text)
+	file, err := check(st, e.tenant, e.namespace, text, editedFile)
 	if err != nil {
 		return nil, refusef(http.StatusBadRequest, "namespace %s with this change: %v", state.Quote(e.namespace), err)
 	}

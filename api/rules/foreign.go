@@ -3,11 +3,9 @@ package rules
 import (
 	"fmt"
 	"regexp"
-	"strings"
 
 	"github.com/muster-metrics/muster/cluster/ruler/rulefile"
 	"github.com/muster-metrics/muster/cluster/state"
-	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
 // checkForeignFields returns an error if a file has fields of Mimir or vmalert that some nodes cannot decode.
@@ -21,18 +19,6 @@ func checkForeignFields(st *state.State, file rulefile.File) error {
 			file.IgnoredFields[0], state.IgnoredRuleFields)
 	}
 	return nil
-}
-
-// IgnoredFieldNotes names the fields of vmalert in valid files.
-func IgnoredFieldNotes(files []*clusterpb.RuleFile) (notes []string) {
-	for _, f := range files {
-		file, _ := rulefile.Parse(f.GetText()) // the file has been checked
-		if len(file.IgnoredFields) > 0 {
-			notes = append(notes, fmt.Sprintf("namespace %s: these fields of vmalert are ignored, and change no result: %s",
-				state.Quote(f.GetNamespace()), strings.Join(file.IgnoredFields, ", ")))
-		}
-	}
-	return notes
 }
 
 // metricsQLErrors lists the errors of PromQL's parser for extensions of MetricsQL, the language of VictoriaMetrics.

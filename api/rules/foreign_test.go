@@ -23,12 +23,12 @@ func TestFieldsOfVmalertAreIgnoredOrRefusedByName(t *testing.T) {
 	st := stateOfVersion(t, state.NewestVersion)
 	before, err := Check(st, "a", "ns", []byte(plain))
 	require.NoError(t, err)
-	require.Empty(t, IgnoredFieldNotes([]*clusterpb.RuleFile{before}))
+	require.Empty(t, VmalertWarnings([]*clusterpb.RuleFile{before}))
 	after, err := Check(st, "a", "ns", []byte(ignored))
 	require.NoError(t, err)
 	require.Equal(t, decodeByName(before), decodeByName(after))
-	require.Equal(t, []string{`namespace "ns": these fields of vmalert are ignored, and change no result: concurrency, type, eval_alignment, debug, update_entries_limit`},
-		IgnoredFieldNotes([]*clusterpb.RuleFile{after}))
+	require.Equal(t, []string{`namespace "ns": these fields of vmalert are ignored, and change no result: concurrency, debug, eval_alignment, type, update_entries_limit`},
+		VmalertWarnings([]*clusterpb.RuleFile{after}))
 
 	for field, want := range map[string]string{
 		"eval_delay: 1m":                  "eval_delay .*: rename the field to query_offset",

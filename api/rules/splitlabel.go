@@ -24,33 +24,39 @@ type labelUses struct {
 	required, grouped, templated []string
 	// unlabelled are the alerting rules that do not set the label themselves.
 	unlabelled []string
+	// isRecorded is true if a recording rule sets the label.
+	isRecorded bool
 }
 
-// SplitLabelWarnings describes what the removal of split_tenant_label from a tenant's series does to a valid rule file.
-func SplitLabelWarnings(st *state.State, tenant string, file *clusterpb.RuleFile) (warnings []string) {
-	settings, t := st.Settings(), st.Tenant(tenant)
+// SplitLabelWarnings describes what the removal of split_tenant_label from a tenant's series does to valid rule files.
+func SplitLabelWarnings(st *state.State, tenant string, files ...*clusterpb.RuleFile) []string {
+	settings := st.Settings()
 	label := settings.GetSplitTenantLabel()
-	restores := func(r *clusterpb.RelabelRule) bool { return r.GetTargetLabel() == label }
-	if label == "" || settings.GetKeepSplitLabel() || slices.ContainsFunc(st.TenantConfig(t).Relabel.GetRules(), restores) {
+	if label == "" || settings.GetKeepSplitLabel() || relabelSets(st, tenant, label) {
 		return nil
 	}
-	uses := usesOf(file, label)
 	// The default tenant gets the series that never had the label.
-	if tenant == settings.GetDefaultTenant() || label == settings.GetTenantLabel() || st.RuleOptions(t).ExternalLabels[label] != "" {
-		uses.unlabelled = nil
-	}
-	add := func(names []string, effect, remedy string) {
-		if len(names) > 0 {
-			slices.Sort(names)
-			warnings = append(warnings, fmt.Sprintf("namespace %s: split_tenant_label removes the label %s from written series, so %s: %s; %s, or set keep_split_label=true",
-				state.Quote(file.GetNamespace()), label, effect, state.ShortList(slices.Compact(names)), remedy))
+	needsLabel := tenant != settings.GetDefaultTenant() && label != settings.GetTenantLabel() && st.RuleOptions(st.Tenant(tenant)).ExternalLabels[label] == ""
+	var all findings
+	for _, file := range files {
+		add := func(names []string, effect, remedy string) {
+			all.add(file.GetNamespace(), names, "split_tenant_label removes the label "+label+" from written series, so "+effect, remedy+", or set keep_split_label=true")
+		}
+		uses := usesOf(file, label)
+		add(uses.required, "these rules select none of them", "remove the label from the selectors")
+		add(uses.grouped, "these rules cannot filter, group or match by it", "remove the label from the expressions")
+		add(uses.templated, "it is empty in the templates of these rules", "write the tenant's name instead")
+		if needsLabel {
+			add(uses.unlabelled, "Alertmanager routes by that label miss these alerts", fmt.Sprintf("run `muster tenant set %s --external-labels %s=%[1]s`", tenant, label))
 		}
 	}
-	add(uses.required, "these rules select none of them", "remove the label from the selectors")
-	add(uses.grouped, "these rules cannot filter, group or match by it", "remove the label from the expressions")
-	add(uses.templated, "it is empty in the templates of these rules", "write the tenant's name instead")
-	add(uses.unlabelled, "Alertmanager routes by that label miss these alerts", fmt.Sprintf("run `muster tenant set %s --external-labels %s=%[1]s`", tenant, label))
-	return warnings
+	return all.texts()
+}
+
+// relabelSets reports whether a tenant's relabel rules set a label.
+func relabelSets(st *state.State, tenant, label string) bool {
+	rules := st.TenantConfig(st.Tenant(tenant)).Relabel.GetRules()
+	return slices.ContainsFunc(rules, func(r *clusterpb.RelabelRule) bool { return r.GetTargetLabel() == label })
 }
 
 func usesOf(file *clusterpb.RuleFile, label string) *labelUses {
@@ -75,6 +81,7 @@ func (u *labelUses) addRule(r rulefmt.Rule, groupLabels map[string]string, expr 
 		return nil
 	})
 	if r.Alert == "" {
+		u.isRecorded = u.isRecorded || cmp.Or(r.Labels[u.label], groupLabels[u.label]) != ""
 		return
 	}
 	isTemplated := false

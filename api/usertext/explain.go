@@ -24,6 +24,9 @@ func Explain(text []byte, err error) error {
 	if at := tabIndent.FindIndex(text); at != nil && tabError.MatchString(message) {
 		message = fmt.Sprintf("line %d is indented with a tab: YAML needs spaces", 1+bytes.Count(text[:at[0]], []byte("\n")))
 	}
+	if at := unquotedPlaceholder.FindSubmatchIndex(text); at != nil && strings.Contains(message, "cannot start any token") {
+		message = placeholderError(1+bytes.Count(text[:at[2]], []byte("\n")), string(text[at[2]:at[3]])).Error()
+	}
 	message = unknownField.ReplaceAllString(message, `unknown field "$1"`)
 	message = repeatedField.ReplaceAllString(message, `duplicate field "$1"`)
 	message = complexKey.ReplaceAllString(message, "a key is an object or a list: quote text that starts with { or [, and fill in any {{ template }}")

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
@@ -29,6 +30,8 @@ type Cost struct {
 	DefinesTemplates bool
 	// Patterns holds the templates' regular expressions.
 	Patterns []string
+	// UnknownFields has an error for each template that reads a field that does not exist, and so expands to an error.
+	UnknownFields []error
 
 	total bound
 }
@@ -70,6 +73,11 @@ func (a *analysis) addAll(noun string, templates map[string]string) error {
 		before := a.queries
 		a.charge(fixed(len(name)))
 		a.template(templates[name])
+		if len(a.unknown) > 0 {
+			a.UnknownFields = append(a.UnknownFields, fmt.Errorf("%s: the field %.200s does not exist: templates have $labels, $value, $externalLabels and $externalURL",
+				partName(noun, name), strings.Join(slices.Compact(a.unknown), " and ")))
+			a.unknown = nil
+		}
 		if a.queries-before > maxTemplateQueries || a.queries > maxAlertQueries {
 			a.refuse("too many queries: use at most %d in a template and %d in a rule", maxTemplateQueries, maxAlertQueries)
 		}

@@ -3,6 +3,7 @@ package rulefile
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"time"
 
@@ -23,8 +24,9 @@ const (
 // A File is a decoded rule file.
 type File struct {
 	Groups []rulefmt.RuleGroup
-	// Positions has an entry for each group's name.
-	Positions map[string]Position
+	// Positions has an entry for each group.
+	Positions []Position
+	Documents []*yaml.Node
 	// ExpandedBytes is the size with YAML aliases expanded, and with each group's labels copied to its rules.
 	ExpandedBytes int
 	// MimirField is "namespace" or "evaluation_delay" if the file has such a field.
@@ -33,6 +35,7 @@ type File struct {
 	IgnoredFields []string
 
 	hasContent bool
+	groupLines map[string]int
 }
 
 // A Position locates a group or a rule in the text.
@@ -44,6 +47,8 @@ type Position struct {
 	Parts map[string]int
 	// Rules has an entry for each rule of a group.
 	Rules []Position
+	// IsPartial is true if some fields of a rule could not be decoded.
+	IsPartial bool
 }
 
 // Wrap adds the position to an error. If line is 0, it uses the first line of the group or rule.
@@ -63,22 +68,26 @@ func (p Position) errorf(n *yaml.Node, format string, args ...any) error {
 // accepted the file. For the same reason, its bounds must never be lowered.
 func Decode(text string) ([]rulefmt.RuleGroup, error) {
 	f, err := Parse(text)
-	return f.Groups, err
+	if err != nil {
+		return nil, err
+	}
+	return f.Groups, nil
 }
 
-// Parse is like Decode, but also returns the positions and the size.
+// Parse is like Decode, but also returns the positions and the size. Its error joins all faults, and the file then has
+// the groups that can be checked further.
 func Parse(text string) (File, error) {
-	f := File{Positions: map[string]Position{}, ExpandedBytes: len(text)}
+	f := File{groupLines: map[string]int{}, ExpandedBytes: len(text)}
 	roots, err := f.documents(text)
 	if err != nil {
 		return File{}, err
 	}
+	f.Documents = roots
+	var errs []error
 	for _, root := range roots {
-		if err := f.addDocument(root); err != nil {
-			return File{}, err
-		}
+		errs = append(errs, f.addDocument(root))
 	}
-	return f, nil
+	return f, errors.Join(errs...)
 }
 
 // IsBlank reports whether a valid file has neither a rule nor an explicitly empty list of groups or rules. Programs
@@ -145,26 +154,28 @@ func (f *File) addGroup(n *yaml.Node) error {
 		"partial_response_strategy": nil, // Thanos' field has no effect, because rules never use partial results
 	})
 	g.QueryOffset = cmp.Or(g.QueryOffset, delay)
-	earlier, repeated := f.Positions[g.Name]
-	switch {
-	case err != nil:
-		return err
+	errs := []error{err}
+	switch earlier, repeated := f.groupLines[g.Name]; {
+	case g.Name == "" && err != nil: // the name may be misspelled
 	case g.Name == "" || len(g.Name) > maxNameBytes:
-		return p.errorf(n, "a group needs a name of 1 to %d bytes", maxNameBytes)
+		errs = append(errs, p.errorf(n, "a group needs a name of 1 to %d bytes", maxNameBytes))
 	case repeated:
-		return p.errorf(n, "the group in line %d has the same name: rename one group, or move it to another file", earlier.Line)
-	case g.Interval != 0 && g.Interval < model.Duration(MinInterval):
-		return p.Wrap(p.Parts["interval"], fmt.Errorf("interval %v: want at least %v", g.Interval, MinInterval))
+		errs = append(errs, p.errorf(n, "the group in line %d has the same name: rename one group, or move it to another file", earlier))
+	}
+	if g.Interval != 0 && g.Interval < model.Duration(MinInterval) {
+		errs = append(errs, p.Wrap(p.Parts["interval"], fmt.Errorf("interval %v: want at least %v", g.Interval, MinInterval)))
 	}
 	for name, value := range g.Labels {
 		f.ExpandedBytes += max(len(g.Rules)-1, 0) * (len(name) + len(value) + 2*nodeBytes)
 	}
 	if f.ExpandedBytes > maxExpandedBytes {
-		return p.errorf(n, "with the group's labels on each rule, the file exceeds %d bytes: shorten the labels, or split the file", maxExpandedBytes)
+		errs = append(errs, p.errorf(n, "with the group's labels on each rule, the file exceeds %d bytes: shorten the labels, or split the file", maxExpandedBytes))
+		return errors.Join(errs...)
 	}
 	f.Groups = append(f.Groups, g)
-	f.Positions[g.Name] = p
-	return nil
+	f.Positions = append(f.Positions, p)
+	f.groupLines[g.Name] = p.Line
+	return errors.Join(errs...)
 }
 
 func (f *File) decodeRule(n *yaml.Node, prefix string) (r rulefmt.Rule, p Position, err error) {
@@ -179,5 +190,6 @@ func (f *File) decodeRule(n *yaml.Node, prefix string) (r rulefmt.Rule, p Positi
 	if err == nil && len(r.Alert) > maxNameBytes {
 		err = p.errorf(n, "the name has %d bytes, the limit is %d", len(r.Alert), maxNameBytes)
 	}
+	p.IsPartial = err != nil
 	return r, p, err
 }

@@ -70,7 +70,8 @@ type analysis struct {
 	variables []variable // innermost last
 	inRange   bool
 	named     namedTemplates
-	err       error // the first refusal
+	unknown   []string // the fields of the current template that do not exist
+	err       error    // the first refusal
 }
 
 func (a *analysis) refuse(format string, args ...any) value {
@@ -272,7 +273,12 @@ func (a *analysis) field(v value, name string) value {
 	case alertLabelsKind, labelsKind:
 		return v.part(textKind)
 	case rootKind, sampleKind:
+		if fieldKinds[v.kind][name] == anyKind {
+			a.unknown = append(a.unknown, "."+name)
+		}
 		return v.part(fieldKinds[v.kind][name])
+	case textKind:
+		a.unknown = append(a.unknown, "."+name)
 	}
 	switch {
 	case token.IsExported(name) && !slices.Contains(cheapMembers, name):

@@ -78,38 +78,35 @@ func resolve(n *yaml.Node) *yaml.Node {
 
 func isNull(n *yaml.Node) bool { return resolve(n).Kind == yaml.ScalarNode && n.ShortTag() == "!!null" }
 
-// walk visits the fields of an object, and then the merged fields. It skips the keys in visited.
+// walk visits the fields of an object, and then the merged fields. It skips the keys in visited, and continues after errors.
 func (p Position) walk(n *yaml.Node, visited map[string]bool, visit func(key, value *yaml.Node) error) error {
 	if resolve(n).Kind != yaml.MappingNode && !isNull(n) {
 		return p.errorf(n, "want an object with lines of the form `name: value`")
 	}
 	own := map[string]bool{}
 	var merged []*yaml.Node
+	var errs []error
 	for pair := range slices.Chunk(resolve(n).Content, 2) {
 		key, value := resolve(pair[0]), pair[1]
 		switch {
 		case key.Kind != yaml.ScalarNode:
-			return p.errorf(key, "a key is an object or a list: quote text that starts with { or [")
+			errs = append(errs, p.errorf(key, "a key is an object or a list: quote text that starts with { or ["))
 		case own[key.Value]:
-			return p.errorf(key, "duplicate field %.64q", key.Value)
+			errs = append(errs, p.errorf(key, "duplicate field %.64q", key.Value))
 		case key.Tag == "!!merge" && value.Kind == yaml.SequenceNode:
 			merged = append(merged, value.Content...)
 		case key.Tag == "!!merge":
 			merged = append(merged, value)
 		case !visited[key.Value]:
 			visited[key.Value] = true
-			if err := visit(key, value); err != nil {
-				return err
-			}
+			errs = append(errs, visit(key, value))
 		}
 		own[key.Value] = true
 	}
 	for _, m := range merged {
-		if err := p.walk(m, visited, visit); err != nil {
-			return err
-		}
+		errs = append(errs, p.walk(m, visited, visit))
 	}
-	return nil
+	return errors.Join(errs...)
 }
 
 // peek returns the text of an object's field, if it is readable. Errors are left to decode.
@@ -159,15 +156,13 @@ func (p Position) each(visit func(*yaml.Node) error) func(*yaml.Node) error {
 		if resolve(n).Kind != yaml.SequenceNode && !isNull(n) {
 			return p.errorf(n, "want a list: start each item with a dash")
 		}
+		var errs []error
 		for _, item := range resolve(n).Content {
-			if isNull(item) {
-				continue
-			}
-			if err := visit(item); err != nil {
-				return err
+			if !isNull(item) {
+				errs = append(errs, visit(item))
 			}
 		}
-		return nil
+		return errors.Join(errs...)
 	}
 }
 

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/klauspost/compress/gzhttp"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/relabel"
 
 	"github.com/muster-metrics/muster/api/admin"
@@ -23,6 +25,7 @@ import (
 	"github.com/muster-metrics/muster/api/usage"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/ingest"
+	ingestrelabel "github.com/muster-metrics/muster/ingest/relabel"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
@@ -34,7 +37,10 @@ func (n *Node) writeRoutes(senders *reports.Senders) http.Handler {
 		mux.HandleWrite("POST "+path, write)
 		mux.HandleWrite("GET "+path, http.HandlerFunc(n.serveVectorCheck))
 	}
-	mux.HandleWrite("POST /api/v1/import/prometheus", n.tenancy.Write(n.ingest.ServeText))
+	text := n.tenancy.Write(n.ingest.ServeText)
+	mux.HandleWrite("POST /api/v1/import/prometheus", text)
+	mux.HandleWrite("PUT /api/v1/import/prometheus", text)
+	mux.HandleWrite("GET /api/v1/import/prometheus", withBody(text))
 	export := n.tenancy.WriteOTLP(n.ingest.ServeOTLP)
 	for _, path := range []string{"/api/v1/otlp/v1/metrics", "/api/v1/otlp"} {
 		mux.HandleWrite("POST "+path, export)
@@ -94,6 +100,19 @@ func (n *Node) serveVectorCheck(w http.ResponseWriter, r *http.Request) {
 	n.tenancy.Write(func(w http.ResponseWriter, r *http.Request, _ string) { n.Ready.serveTenants(w, r) }).ServeHTTP(w, r)
 }
 
+// withBody wraps the handler of a write with GET, as VictoriaMetrics' client library sends it. A GET without a body
+// comes from a browser or from a redirect, and gets 405.
+func withBody(write http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.ContentLength == 0 || r.Method != http.MethodGet {
+			w.Header().Set("Allow", "POST, PUT")
+			http.Error(w, "send the lines as the body of a POST", http.StatusMethodNotAllowed)
+			return
+		}
+		write.ServeHTTP(w, r)
+	})
+}
+
 // toleratePathSlashes wraps mux so that it also serves paths with redundant slashes. Requests for
 // paths that do not exist are passed to the `unknown` handler.
 func toleratePathSlashes(mux *http.ServeMux, unknown http.Handler) http.Handler {
@@ -147,6 +166,7 @@ func (n *Node) operatorRoutes(senders *reports.Senders) http.Handler {
 		TenantSeries:     n.usage.Series,
 		RetentionSizes:   n.usage.RetentionSizes,
 		CountSeries:      n.prom.CountSeries,
+		Relabel:          relabelSeries,
 		RuleGroups:       n.prom.Rules.Summaries,
 		DoubledMetrics:   n.report.recorded.InFiles,
 		GuessesNames:     n.guessesNames,
@@ -222,6 +242,13 @@ func (n *Node) newBucketAdmin() map[string]admin.Handler {
 		cfg.Catalogue = b.Catalogue
 	}
 	return bucketadmin.New(cfg)
+}
+
+// relabelSeries implements admin.Relabeler.
+func relabelSeries(ctx context.Context, rules []*relabel.Config, series labels.Labels) labels.Labels {
+	trial := ingestrelabel.Trial{Rules: rules}
+	result, _, _ := trial.Run(ctx, series) // after an error, there are no labels
+	return result
 }
 
 // newRelabelTrial prepares a dry run of relabeling rules for a tenant that exists in the control

@@ -2,6 +2,7 @@ package fields
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -21,6 +22,9 @@ func NormalizeRelabel(list *yaml.Node) (string, error) {
 	}
 	if list.Kind != yaml.SequenceNode {
 		return "", fmt.Errorf("line %d: relabel: want a list of rules", list.Line)
+	}
+	if found := usertext.Placeholders(list); len(found) > 0 {
+		return "", errors.Join(found...)
 	}
 	rules := []*clusterpb.RelabelRule{}
 	for _, n := range list.Content {
