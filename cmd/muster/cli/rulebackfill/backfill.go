@@ -60,6 +60,8 @@ type run struct {
 	Options
 	engine *promql.Engine
 	inputs *inputs
+	// namesakes holds the current day's series of the rules with siblings, by name.
+	namesakes map[string]*namesakes
 }
 
 // Run writes the missing results to the directory, and returns an Outcome for each rule. It fails if an input is incomplete,
@@ -124,6 +126,7 @@ func (o Options) Recheck(ctx context.Context, outcomes []Outcome) error {
 
 // recordDay evaluates all rules in an inclusive time range, writes their new results, and returns their number.
 func (b *run) recordDay(ctx context.Context, mint, maxt int64) (samples int64, _ error) {
+	b.namesakes = map[string]*namesakes{}
 	for _, r := range b.inputs.recorders {
 		before := r.outcome.Samples
 		if err := r.record(ctx, mint, maxt); err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
 	"github.com/muster-metrics/muster/cmd/muster/cli/remote"
+	"github.com/muster-metrics/muster/proto/temporality"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
@@ -63,7 +64,7 @@ func (in *inputs) forRule(r *Rule, t, untilMs int64) storage.Queryable {
 		}
 		return last
 	}
-	return in.queryable(querier{aheadMs: in.spooledUntilMs - t, visibleUntil: visibleUntil})
+	return in.queryable(querier{aheadMs: in.spooledUntilMs - t, visibleUntil: visibleUntil, counterFunctions: r.counterFunctions})
 }
 
 func (in *inputs) queryable(template querier) storage.Queryable {
@@ -84,7 +85,9 @@ type querier struct {
 	aheadMs int64
 	// visibleUntil, if set, returns the last timestamp of a series that the query may see.
 	visibleUntil func(labels.Labels) int64
-	open         []*blockdir.Reader
+	// counterFunctions is that of the rule.
+	counterFunctions map[string]string
+	open             []*blockdir.Reader
 }
 
 func (q *querier) Select(ctx context.Context, _ bool, hints *storage.SelectHints, selector ...*labels.Matcher) storage.SeriesSet {
@@ -99,7 +102,10 @@ func (q *querier) Select(ctx context.Context, _ bool, hints *storage.SelectHints
 		q.err = cmp.Or(q.err, err)
 		return storage.ErrSeriesSet(err)
 	}
-	return &sampleSet{ChunkSeriesSet: remote.Merge(sets), mint: hints.Start, maxt: hints.End, visibleUntil: q.visibleUntil, failed: &q.err}
+	return &sampleSet{
+		ChunkSeriesSet: remote.Merge(sets), mint: hints.Start, maxt: hints.End, visibleUntil: q.visibleUntil, failed: &q.err,
+		counterFunction: q.counterFunctions[fmt.Sprint(selector)],
+	}
 }
 
 // stored returns the tenant's series in at least an inclusive time range, as sorted sets.
@@ -159,11 +165,23 @@ type sampleSet struct {
 	mint, maxt   int64
 	visibleUntil func(labels.Labels) int64 // may be nil
 	failed       *error
+
+	counterFunction string // see temporality.CounterFunction
+	refusal         error
+}
+
+func (s *sampleSet) Next() bool {
+	if !s.ChunkSeriesSet.Next() {
+		return false
+	}
+	s.refusal = temporality.Check(s.counterFunction, s.ChunkSeriesSet.At().Labels())
+	return s.refusal == nil
 }
 
 func (s *sampleSet) Err() error {
-	*s.failed = cmp.Or(*s.failed, s.ChunkSeriesSet.Err())
-	return s.ChunkSeriesSet.Err()
+	err := cmp.Or(s.refusal, s.ChunkSeriesSet.Err())
+	*s.failed = cmp.Or(*s.failed, err)
+	return err
 }
 
 func (s *sampleSet) At() storage.Series {

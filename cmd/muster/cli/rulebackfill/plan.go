@@ -15,6 +15,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/ruler"
 	"github.com/muster-metrics/muster/cluster/ruler/rulefile"
 	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/temporality"
 )
 
 var expressions = parser.NewParser(parser.Options{EnableExperimentalFunctions: true})
@@ -35,6 +36,8 @@ type Rule struct {
 	group    ruler.Definition
 	position int // in the group
 	reads    []ruler.Read
+	// counterFunctions holds the results of temporality.CounterFunction, by the text of a selector's matchers.
+	counterFunctions map[string]string
 	// isAlert is true if the value only describes one metric of an alerting rule, which is never computed.
 	isAlert bool
 	// sharesName is true if another rule has the same name. siblings holds the rules that can even have the same series.
@@ -120,11 +123,22 @@ func decodeRules(tenant string, files []File) (all []*Rule, _ error) {
 					return nil, fmt.Errorf("rule %s: %w", state.Quote(spec.Record), err)
 				}
 				recording := rules.NewRecordingRule(spec.Record, expr, rules.FromMaps(g.Labels, spec.Labels))
-				all = append(all, &Rule{RecordingRule: recording, group: group, position: i, reads: ruler.ReadsOf(spec.Expr)})
+				all = append(all, &Rule{RecordingRule: recording, group: group, position: i, reads: ruler.ReadsOf(spec.Expr), counterFunctions: counterFunctionsOf(expr)})
 			}
 		}
 	}
 	return all, nil
+}
+
+func counterFunctionsOf(expr parser.Expr) map[string]string {
+	all := map[string]string{}
+	parser.Inspect(expr, func(node parser.Node, path []parser.Node) error {
+		if s, ok := node.(*parser.VectorSelector); ok && temporality.CounterFunction(path) != "" {
+			all[fmt.Sprint(s.LabelMatchers)] = temporality.CounterFunction(path)
+		}
+		return nil
+	})
+	return all
 }
 
 // selectorFor returns a selector for the rule's name, and for the values that a series has in the rule's fixed labels.

@@ -28,7 +28,9 @@ type recorder struct {
 	earlyReaders []earlyReader
 	// own evaluates the rule at the group's timestamps, and shifted at the timestamps of other stored results.
 	own, shifted *evaluator
-	ofSiblings   []*evaluator
+	// claim is nil unless the rule has siblings. ofSiblings evaluates those that share series with it.
+	claim      *claim
+	ofSiblings []*evaluator
 	// window is the number of evaluation times whose results are in memory together.
 	window int64
 	// previous holds the series of the last evaluation time without an error, by hash. It is nil before the first.
@@ -51,20 +53,26 @@ type activeSeries struct {
 func newRecorder(of *run, i int, last end) *recorder {
 	rule := of.Rules[i]
 	intervalMs := rule.group.Interval().Milliseconds()
-	r := &recorder{
+	return &recorder{
 		Rule: rule, run: of, intervalMs: intervalMs, earlyReaders: earlyReadersOf(of.Rules, i), window: firstStride,
 		own: newEvaluator(rule, of, intervalMs), shifted: newEvaluator(rule, of, intervalMs),
 		added: map[uint64]*promql.Series{}, differences: differences{intervalMs: intervalMs, runs: map[uint64]streak{}},
 		outcome: Outcome{Rule: rule.Name(), Namespace: rule.group.Namespace, Group: rule.group.Group, EndMs: last.ms, EndReason: last.reason, rule: rule},
 	}
-	for _, sibling := range rule.siblings {
-		r.ofSiblings = append(r.ofSiblings, newEvaluator(sibling, of, intervalMs))
-	}
-	return r
 }
 
 // record handles the evaluation times in an inclusive range, up to the rule's end.
 func (r *recorder) record(ctx context.Context, mint, maxt int64) error {
+	if len(r.siblings) > 0 && r.group.SampleTimeFrom(mint) <= min(maxt, r.outcome.EndMs) {
+		var err error
+		if r.claim, err = r.run.claimOf(ctx, r.Rule, mint, maxt); err != nil {
+			return err
+		}
+		r.ofSiblings = nil
+		for _, sibling := range r.claim.sharing {
+			r.ofSiblings = append(r.ofSiblings, newEvaluator(sibling, r.run, r.intervalMs))
+		}
+	}
 	maxt = min(maxt, r.outcome.EndMs)
 	for first := r.group.SampleTimeFrom(mint); first <= maxt; {
 		last := first + min(r.window-1, (maxt-first)/r.intervalMs)*r.intervalMs

@@ -58,9 +58,19 @@ func (r *recorder) readStored(ctx context.Context, firstMs, lastMs int64) (*stor
 		return nil, err
 	}
 	stored := &storedResults{querier: q, intervalMs: r.intervalMs}
-	set := q.Select(ctx, true, nil, r.formerResults()...)
+	selector := r.formerResults()
+	if r.claim != nil {
+		if len(r.claim.series) == 0 {
+			return stored, nil
+		}
+		selector = append(selector, r.claim.narrow()...)
+	}
+	set := q.Select(ctx, true, nil, selector...)
 	for set.Next() {
 		series := set.At()
+		if r.claim != nil && r.claim.series[series.Labels().Hash()].IsEmpty() {
+			continue
+		}
 		s := &storedSeries{hash: series.Labels().Hash(), it: series.Iterator(nil), next: promql.Sample{Metric: series.Labels()}}
 		s.advance()
 		stored.series = append(stored.series, s)
