@@ -68,11 +68,11 @@ type ImportBlock struct {
 // so that the import shares no block with a wider one, and outlasts its undo. Selected series replace the selectors.
 type ImportOptions struct{ Series, Times string }
 
-// A Thinner removes samples that the tenant gets from elsewhere. That source may be removed later, so a thinned block
+// A Thinner removes samples that the tenant gets from elsewhere, and may adapt the others to them. That source may be removed later, so a thinned block
 // gets another key, and never counts as imported.
 type Thinner interface {
 	Apply(storage.ChunkSeriesSet) storage.ChunkSeriesSet
-	// Digest identifies the removed samples after the set was read. It is 0 if there are none.
+	// Digest identifies the changes after the set was read. It is 0 if there are none.
 	Digest() uint64
 }
 

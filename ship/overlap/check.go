@@ -23,6 +23,8 @@ type Check struct {
 	TenantID string
 	Tenant   Tenant
 	HA       HA
+	// FillsGaps is true if Gaps sends the blocks.
+	FillsGaps bool
 
 	earlier []*importer.ImportBlock
 	report  Report
@@ -74,9 +76,9 @@ type comparison struct {
 type probe struct {
 	labels  labels.Labels
 	samples samples
-	marked  samples       // with the stale markers; empty unless the block has relabel rules
-	old     labels.Labels // before the relabel rules
-	remains bool          // whether the tenant has the old labels
+	marked  samples         // with the stale markers; empty unless the block has relabel rules
+	old     []labels.Labels // of the selected series that the relabel rules change to labels
+	remains bool            // whether the tenant has the old labels
 }
 
 // A match is a series that has a probe's labels, apart from external ones, and samples at the same times.
@@ -145,24 +147,62 @@ func (c *comparison) addedAndStored() (names []string) {
 // load reads the samples of selected series, and reports those that get the labels of another series of the block.
 func (c *comparison) load(ctx context.Context, from source, stored []labels.Labels) (probes []*probe, _ error) {
 	show := c.block.Shown()
+	byLabels := map[string]*probe{}
 	for _, ls := range stored {
-		c.probes++
-		probes = append(probes, &probe{labels: show(ls), old: c.rules.before(ls)})
+		shown := show(ls)
+		key := string(shown.Bytes(nil))
+		if byLabels[key] == nil {
+			c.probes++
+			byLabels[key] = &probe{labels: shown}
+			probes = append(probes, byLabels[key])
+		}
+		if old := c.rules.before(ls); !labels.Equal(old, shown) {
+			byLabels[key].old = append(byLabels[key].old, old)
+		}
 	}
-	return probes, from.read(ctx, c.selectors(probes), c.block.Times(), func(i int, ls labels.Labels, metas []chunks.Meta) error {
-		p := probes[i]
-		if !labels.Equal(ls, p.labels) {
+	parts := make([][]samples, len(probes))
+	err := from.read(ctx, c.selectors(probes), c.block.Times(), func(i int, ls labels.Labels, metas []chunks.Meta) error {
+		if !labels.Equal(ls, probes[i].labels) {
 			return nil
 		}
 		found, err := decode(metas, c.block.Times())
-		values := found.withoutStale()
-		c.judgeWithin(p, match{relate(p.samples, values).withMarkers(p.marked, found), ls, c.block})
-		p.samples = append(p.samples, values...).sorted()
-		if c.block.HasRules() {
-			p.marked = append(p.marked, found...).sorted()
+		if len(found) > 0 {
+			parts[i] = append(parts[i], found)
 		}
 		return err
 	})
+	for i, p := range probes {
+		c.merge(p, parts[i])
+	}
+	return probes, err
+}
+
+// merge gives a probe the samples of the block's series with its labels, and reports those that overlap. Each is
+// compared with the series that begins before it, and with the one that ends last of all earlier ones.
+func (c *comparison) merge(p *probe, parts []samples) {
+	slices.SortStableFunc(parts, func(a, b samples) int { return cmp.Compare(a[0].t, b[0].t) })
+	values := make([]samples, len(parts))
+	longest := 0
+	for i, part := range parts {
+		values[i] = part.withoutStale()
+		for _, j := range slices.Compact([]int{longest, i - 1}) {
+			if j < 0 || j == i {
+				continue
+			}
+			r := relate(values[j], values[i])
+			if c.block.HasRules() {
+				r = r.withMarkers(parts[j], part)
+			}
+			c.judgeWithin(p, match{r, p.labels, c.block})
+		}
+		if part.span().Maxt > parts[longest].span().Maxt {
+			longest = i
+		}
+	}
+	p.samples = slices.Concat(values...).sorted()
+	if c.block.HasRules() {
+		p.marked = slices.Concat(parts...).sorted()
+	}
 }
 
 // selectors returns a selector for each probe, without the labels that may be external.

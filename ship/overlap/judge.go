@@ -64,6 +64,9 @@ func (c *comparison) judgeSame(p *probe, m match) {
 	if c.HA.Omitted && c.HA.hasGroup(p.labels) && (m.block == nil || c.HA.arePair(c.block, m.block)) {
 		return // Pair leaves the samples out
 	}
+	if c.FillsGaps && m.block == nil {
+		return
+	}
 	var lost []string // the external labels that told the series apart
 	if m.block != nil {
 		lost = differences(labels.FromMap(c.block.Thanos.Labels), labels.FromMap(m.block.Thanos.Labels))

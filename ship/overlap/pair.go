@@ -8,10 +8,7 @@ import (
 	"slices"
 
 	"github.com/cespare/xxhash/v2"
-	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/storage"
-	"github.com/prometheus/prometheus/tsdb/chunks"
 
 	"github.com/muster-metrics/muster/ship/importer"
 )
@@ -96,154 +93,50 @@ func (p *Pair) Send(ctx context.Context, b importer.ImportBlock, send func(io.Re
 	p.earlier = append(p.earlier, new(b))
 	tenant := newTenantSource(ctx, p.Tenant, widen(b.Times()))
 	if len(others)+len(tenant.metrics) > 0 {
-		b.Thin = &thinned{ctx: ctx, pair: p, block: &b, tenant: tenant, others: others}
+		b.Thin = &thinned{block: &b, thin: func(batch []*thinSeries) (uint64, error) { return p.thin(ctx, &b, tenant, others, batch) }}
 	}
 	return b.Send(ctx, send)
 }
 
-// thinned is a block's series without the samples that other sources cover.
-type thinned struct {
-	storage.ChunkSeriesSet
-	ctx    context.Context // of the Send, which the set does not outlive
-	pair   *Pair
-	block  *importer.ImportBlock
-	tenant *tenantSource
-	others openBlocks
-
-	batch  []*pairSeries // starts with the current series
-	ended  bool
-	digest uint64
-	err    error
-}
-
-type pairSeries struct {
-	stored, shown labels.Labels
-	chunks        []chunks.Meta
-	preferred     samples
-}
-
-func (t *thinned) Apply(set storage.ChunkSeriesSet) storage.ChunkSeriesSet {
-	t.ChunkSeriesSet = set
-	return t
-}
-
-func (t *thinned) Digest() uint64 { return t.digest }
-
-func (t *thinned) Next() bool {
-	if len(t.batch) > 0 {
-		t.batch = t.batch[1:]
-	}
-	if len(t.batch) == 0 && t.err == nil {
-		t.err = t.readBatch()
-	}
-	return len(t.batch) > 0 && t.err == nil
-}
-
-func (t *thinned) At() storage.ChunkSeries {
-	metas := t.batch[0].chunks
-	return &storage.ChunkSeriesEntry{Lset: t.batch[0].stored, ChunkIteratorFn: func(chunks.Iterator) chunks.Iterator {
-		return storage.NewListChunkSeriesIterator(metas...)
-	}}
-}
-
-func (t *thinned) Err() error { return cmp.Or(t.err, t.ChunkSeriesSet.Err()) }
-
-func (t *thinned) readBatch() error {
-	var grouped []*pairSeries
-	show := t.block.Shown()
-	for size := 0; !t.ended && size < batchSamples && len(t.batch) < batchSeries; {
-		t.ended = !t.ChunkSeriesSet.Next()
-		if t.ended {
-			break
-		}
-		at := t.ChunkSeriesSet.At()
-		metas, err := storage.ExpandChunks(at.Iterator(nil))
+// thin removes the samples of a block that the tenant or other blocks cover.
+func (p *Pair) thin(ctx context.Context, b *importer.ImportBlock, tenant *tenantSource, others openBlocks, batch []*thinSeries) (digest uint64, _ error) {
+	batch = slices.DeleteFunc(batch, func(s *thinSeries) bool { return !p.HA.hasGroup(s.shown) })
+	within := widen(b.Times())
+	tenant.giveUpAfter(inHalves(batch, func(some []*thinSeries) error { return readSame(ctx, tenant, some, within, prefer) }))
+	for _, other := range others {
+		err := readSame(ctx, other, batch, within, prefer)
 		if err != nil {
-			return err
-		}
-		for _, m := range metas {
-			size += m.Chunk.NumSamples()
-		}
-		s := &pairSeries{stored: at.Labels(), shown: show(at.Labels()), chunks: metas}
-		t.batch = append(t.batch, s)
-		if t.pair.HA.hasGroup(s.shown) && s.shown.Has(model.MetricNameLabel) {
-			grouped = append(grouped, s)
+			return 0, err
 		}
 	}
-	return t.thin(grouped)
-}
-
-func (t *thinned) thin(batch []*pairSeries) error {
-	if len(batch) == 0 {
-		return nil
-	}
-	t.tenant.giveUpAfter(inHalves(batch, func(some []*pairSeries) error { return t.prefer(t.tenant, some) }))
-	for _, other := range t.others {
-		err := t.prefer(other, batch)
-		if err != nil {
-			return err
-		}
-	}
-	before, after := t.pair.continues(t.block)
+	before, after := p.continues(b)
 	for _, s := range batch {
 		if len(s.preferred) == 0 {
 			continue
 		}
-		own, err := decode(s.chunks, t.block.Times())
+		own, err := decode(s.chunks, b.Times())
 		if err != nil {
-			return err
+			return 0, err
 		}
 		kept, omitted := s.preferred.withEdges(own, before, after).fill(own)
-		t.pair.LeftOut += uint64(len(own) - len(kept))
+		p.LeftOut += uint64(len(own) - len(kept))
 		if len(omitted) > 0 {
-			t.digest += xxhash.Sum64String(fmt.Sprint(labels.StableHash(s.shown), omitted))
+			digest += xxhash.Sum64String(fmt.Sprint(labels.StableHash(s.shown), omitted))
 		}
 		s.preferred = nil
 		s.chunks, err = without(s.chunks, omitted)
 		if err != nil {
-			return err
+			return 0, err
 		}
 	}
-	return nil
+	return digest, nil
 }
 
-// prefer fills the gaps in the preferred samples from a source.
-func (t *thinned) prefer(from source, batch []*pairSeries) error {
-	byLabels := map[string][]*pairSeries{}
-	for _, s := range batch {
-		key := string(s.shown.Bytes(nil))
-		byLabels[key] = append(byLabels[key], s)
+// prefer fills the gaps in a series' preferred samples.
+func prefer(s *thinSeries, more samples) {
+	if len(s.preferred) > 0 {
+		more, _ = s.preferred.fill(more)
+		more = append(more, s.preferred...).sorted()
 	}
-	within := widen(t.block.Times())
-	return from.read(t.ctx, []selector{selectorOf(batch)}, within, func(_ int, ls labels.Labels, metas []chunks.Meta) error {
-		for _, s := range byLabels[string(ls.Bytes(nil))] {
-			more, err := decode(metas, within)
-			if err != nil {
-				return err
-			}
-			if len(s.preferred) > 0 {
-				more, _ = s.preferred.fill(more)
-				more = append(more, s.preferred...).sorted()
-			}
-			s.preferred = more
-		}
-		return nil
-	})
-}
-
-// selectorOf matches all series of a batch. They are neighbours in an index, so it usually matches few others.
-func selectorOf(batch []*pairSeries) selector {
-	all := selector{}
-	for _, s := range batch {
-		s.shown.Range(func(l labels.Label) { all[l.Name] = append(all[l.Name], l.Value) })
-	}
-	for name, values := range all {
-		if len(values) < len(batch) {
-			delete(all, name)
-			continue
-		}
-		slices.Sort(values)
-		all[name] = slices.Compact(values)
-	}
-	return all
+	s.preferred = more
 }

@@ -46,20 +46,25 @@ func (s *ruleSurvey) extend(selection []labels.Labels) []labels.Labels {
 }
 
 // isRelabelled reports whether rules change the series.
-func (p *probe) isRelabelled() bool { return !labels.Equal(p.old, p.labels) }
+func (p *probe) isRelabelled() bool { return len(p.old) > 0 }
 
 // findRemaining reports the relabelled series that the tenant has under their old labels.
 func (c *comparison) findRemaining(ctx context.Context, probes []*probe, tenant source) error {
-	changed := slices.DeleteFunc(slices.Clone(probes), func(p *probe) bool { return !p.isRelabelled() })
+	var changed []*probe
+	var olds []labels.Labels
 	var selectors []selector
-	for _, p := range changed {
-		s := selector{}
-		p.old.Range(func(l labels.Label) { s[l.Name] = []string{l.Value} })
-		selectors = append(selectors, s)
+	for _, p := range probes {
+		for _, old := range p.old {
+			s := selector{}
+			old.Range(func(l labels.Label) { s[l.Name] = []string{l.Value} })
+			changed = append(changed, p)
+			olds = append(olds, old)
+			selectors = append(selectors, s)
+		}
 	}
 	return tenant.read(ctx, selectors, c.block.Times(), func(i int, ls labels.Labels, metas []chunks.Meta) error {
 		p := changed[i]
-		if !labels.Equal(ls, p.old) {
+		if !labels.Equal(ls, olds[i]) {
 			return nil
 		}
 		found, err := decode(metas, c.block.Times())

@@ -81,6 +81,12 @@ func (s samples) withoutStale() samples {
 
 func (s samples) span() span { return span{Mint: s[0].t, Maxt: s[len(s)-1].t} }
 
+func (s samples) within(times span) samples {
+	first, _ := s.search(times.Mint)
+	end, _ := s.search(times.Maxt + 1)
+	return s[first:end]
+}
+
 func (s samples) search(t int64) (int, bool) {
 	return slices.BinarySearchFunc(s, t, func(a sample, t int64) int { return cmp.Compare(a.t, t) })
 }
@@ -188,8 +194,8 @@ func relate(own, other samples) (r relation) {
 	}
 	r.times = other.span()
 	var last uint64
-	j := 0
-	for _, s := range own {
+	j, _ := other.search(own[0].t)
+	for _, s := range own.within(r.times) {
 		for j < len(other) && other[j].t < s.t {
 			j++
 		}
@@ -225,7 +231,7 @@ func (r relation) withMarkers(own, other samples) relation {
 
 // hides reports whether a stale marker of s lies on a value of another series, or between a value and the next sample.
 func (s samples) hides(other samples) bool {
-	return slices.ContainsFunc(s, func(marker sample) bool {
+	return len(other) > 0 && slices.ContainsFunc(s.within(other.span()), func(marker sample) bool {
 		if !marker.isStale() {
 			return false
 		}

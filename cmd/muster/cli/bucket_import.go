@@ -64,6 +64,9 @@ type importRun struct {
 	times     [2]int64 // --start and --end
 	reader    importTenant
 	pair      overlap.Pair
+	gaps      *overlap.Gaps // nil unless the import reads JSON lines
+	isLines   bool
+	grouped   *groupedWarnings // nil unless the import is split
 	present   []importer.ImportBlock
 	missing   []importer.ImportBlock
 	listing   admin.ImportListing // the latest
@@ -77,8 +80,10 @@ type importRun struct {
 	// Skipped maps block IDs to reasons.
 	Skipped   map[string]string `json:"skipped"`
 	Queryable bool              `json:"queryable"`
-	// LeftOut counts the samples for whose times the other server of a pair is used.
+	// LeftOut counts the samples for whose times the other server of a pair is used, or those of JSON lines for whose
+	// times the tenant has samples. Corrected counts the values whose rounding would have looked like a counter reset.
 	LeftOut    uint64         `json:"left_out_samples"`
+	Corrected  uint64         `json:"corrected_samples"`
 	Comparison overlap.Report `json:"comparison"`
 	// Source is nil unless the import reads JSON lines.
 	Source *jsonlines.Counts `json:"source,omitempty"`
@@ -116,7 +121,8 @@ func (im *importRun) run(source string) error {
 		return err
 	}
 	dir := source
-	if isLines(source) {
+	im.isLines = isLines(source)
+	if im.isLines {
 		dir, err = os.MkdirTemp("", "muster-import-")
 		if err != nil {
 			return err
@@ -140,6 +146,7 @@ func (im *importRun) run(source string) error {
 	if err != nil {
 		return err
 	}
+	defer im.releaseGrouped()
 	if err := importAll(runs, added); err != nil {
 		return err
 	}
@@ -231,21 +238,14 @@ func (im *importRun) preparePair(blocks []importer.ImportBlock, added map[string
 	ha.Omitted = given && value == ""
 	im.pair = overlap.Pair{HA: ha, Tenant: &im.reader}
 	im.pair.Prepare(im.present, blocks)
+	if im.isLines {
+		im.gaps = im.newGaps()
+	}
 }
 
 func (im *importRun) notef(format string, args ...any) {
 	if !wantsJSON(im.c) { // stderr then has only a JSON error
 		im.std.notef("%s%s", im.prefix, fmt.Sprintf(format, args...))
-	}
-}
-
-// warn is silent after an interruption, which fails every read.
-func (im *importRun) warn(lines ...string) {
-	if im.c.Context.Err() != nil {
-		return
-	}
-	for _, line := range lines {
-		warn(im.c, im.prefix+line)
 	}
 }
 
@@ -256,7 +256,7 @@ func (im *importRun) skip(b importer.ImportBlock, reason string) {
 
 // verify checks all checksums, names every damaged block, and warns of overlaps that change the results of queries.
 func (im *importRun) verify(blocks []importer.ImportBlock) error {
-	check := overlap.Check{TenantID: im.Tenant, Tenant: &im.reader, HA: im.pair.HA}
+	check := overlap.Check{TenantID: im.Tenant, Tenant: &im.reader, HA: im.pair.HA, FillsGaps: im.isLines}
 	err := im.verifyEach(overlap.LargestFirst(blocks), "verifying", func(b *importer.ImportBlock) error { return check.Add(im.c.Context, b) })
 	if err != nil {
 		return err
@@ -266,7 +266,7 @@ func (im *importRun) verify(blocks []importer.ImportBlock) error {
 		im.notef("compared a sample: %d of %d series, so the counts are lower bounds\n", im.Comparison.Compared, im.Comparison.Series)
 	}
 	for _, f := range im.Comparison.Findings {
-		im.warn(f.String())
+		im.warnLike(fmt.Sprint(f.Kind, f.With, f.Advice), f.String())
 	}
 	if im.Comparison.NotCompared != "" {
 		im.warn(im.Comparison.NotCompared)
@@ -299,7 +299,9 @@ func (im *importRun) warnOfUnread() {
 		return
 	}
 	text := "the blocks were not compared with all of the tenant's samples"
-	if im.pair.HA.Omitted {
+	if im.isLines {
+		text += ", so it may get other values for times that it has"
+	} else if im.pair.HA.Omitted {
 		text += ", so it may get both servers' samples for the same times"
 	}
 	text += ": " + im.reader.unread.Error()
@@ -320,7 +322,12 @@ func (im *importRun) upload(b importer.ImportBlock, position string) error {
 	}
 	im.notef("%s %s %s: %s to %s, %d series%s\n", verb, position, b.ULID,
 		time.UnixMilli(b.Times().Mint).UTC().Format(time.RFC3339), time.UnixMilli(b.Times().Maxt+1).UTC().Format(time.RFC3339), b.Stats.NumSeries, added)
-	samples, err := im.pair.Send(im.c.Context, b, func(stream io.Reader) error {
+	send, leftOut := im.pair.Send, &im.pair.LeftOut
+	if im.gaps != nil {
+		send, leftOut = im.gaps.Send, &im.gaps.LeftOut
+		defer func() { im.Corrected = im.gaps.Corrected }()
+	}
+	samples, err := send(im.c.Context, b, func(stream io.Reader) error {
 		if im.DryRun {
 			return nil
 		}
@@ -333,12 +340,14 @@ func (im *importRun) upload(b importer.ImportBlock, position string) error {
 	case err != nil:
 	case b.HasLastPart(): // deletions cover the other parts
 		im.Present++
-	case im.pair.LeftOut > im.LeftOut:
+	case *leftOut > im.LeftOut && im.isLines:
+		im.skip(b, "the tenant has samples for its times")
+	case *leftOut > im.LeftOut:
 		im.skip(b, "the pair's samples for its times are already there")
 	default:
 		im.skip(b, "it is empty, or all its samples are deleted")
 	}
-	im.LeftOut = im.pair.LeftOut
+	im.LeftOut = *leftOut
 	return err
 }
 
@@ -397,7 +406,14 @@ func (im *importRun) printText() {
 	}
 	im.std.printf("imported %d samples into tenant %s (blocks: %d new, %d already imported, %d skipped)\n", im.Samples, im.Tenant, im.Imported, im.Present, len(im.Skipped))
 	if im.LeftOut > 0 {
-		im.std.printf("left out %d samples, to keep one server of the pair for each series and time; if you undo an earlier import, repeat this one\n", im.LeftOut)
+		reason := "to keep one server of the pair for each series and time"
+		if im.isLines {
+			reason = "for whose times the tenant has samples"
+		}
+		im.std.printf("left out %d samples, %s; if you undo an earlier import, repeat this one\n", im.LeftOut, reason)
+	}
+	if im.Corrected > 0 {
+		im.std.printf("corrected %d values after their eleventh digit, where VictoriaMetrics' rounding would look like a counter reset\n", im.Corrected)
 	}
 	im.printUndo()
 	if im.Queryable && (im.Imported+im.Present > 0 || im.LeftOut > 0) {

@@ -8,7 +8,10 @@ import (
 	"os"
 	"syscall"
 
+	"github.com/prometheus/prometheus/tsdb/tombstones"
+
 	"github.com/muster-metrics/muster/cmd/muster/cli/jsonlines"
+	"github.com/muster-metrics/muster/ship/overlap"
 )
 
 // isLines reports whether the source of an import is an export of VictoriaMetrics instead of a directory.
@@ -47,6 +50,18 @@ func (im *importRun) convert(source, dir string) error {
 		im.notef("%d of them repeat a timestamp of their series and are left out; the largest value is kept\n", counts.Repeated)
 	}
 	return nil
+}
+
+// newGaps returns the sender of the converted blocks.
+func (im *importRun) newGaps() *overlap.Gaps {
+	g := &overlap.Gaps{Tenant: &im.reader, EndMs: endOfTomorrow(im.listing.ListedMs)}
+	for _, l := range im.listing.Losses {
+		g.Lost = g.Lost.Add(tombstones.Interval{Mint: l.MinTime, Maxt: l.MaxTime - 1})
+	}
+	for _, b := range im.missing {
+		g.EndMs = max(g.EndMs, b.Times().Maxt)
+	}
+	return g
 }
 
 func copySource(to io.Writer, source string) (err error) {

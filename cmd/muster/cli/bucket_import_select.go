@@ -104,12 +104,15 @@ func (im *importRun) take(shares []importer.ImportBlock) {
 func (im *importRun) splitRuns(dir string) (runs []*importRun, _ error) {
 	var invalid, unknown []string
 	blocks := 0
+	im.grouped = &groupedWarnings{tenants: map[string][]string{}}
 	for _, id := range sortedKeys(im.selection.Blocks) {
 		if !state.ValidTenantID(id) {
 			invalid = append(invalid, id)
 			continue
 		}
 		one := &importRun{c: im.c, std: im.std, cl: im.cl, prefix: "tenant " + id + ": ", Tenant: id, DryRun: im.DryRun, Skipped: map[string]string{}}
+		one.isLines = im.isLines
+		one.grouped = im.grouped
 		err := one.list()
 		var f *failure
 		switch {

@@ -4,12 +4,13 @@
 //
 //	{"metric":{"__name__":"up","job":"node"},"values":[1,null,"Infinity"],"timestamps":[1000,2000,3000]}
 //
-// The value null is a stale marker. Series and samples may repeat and come in any order, so they are sorted in a
+// The value null is a stale marker. Older releases write NaN for it, and +Inf and -Inf, all without quotes. Series and samples may repeat and come in any order, so they are sorted in a
 // temporary file. The blocks and their IDs depend only on the set of samples. A repeated import therefore recognizes
-// each window, an aligned range of two days, whose samples have not changed.
+// each block whose samples have not changed. A block has one window, an aligned range of two days, or several small ones.
 package jsonlines
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,6 +35,7 @@ type Counts struct {
 type sizes struct {
 	bufferBytes int
 	blockBytes  int64
+	joinedBytes int
 }
 
 // progressSamples is the number of samples between two notes.
@@ -42,7 +44,7 @@ const progressSamples = 10_000_000
 // Convert writes the samples of an export, which may be gzipped, as blocks into an empty directory. It returns a
 // *LineError for a fault of the input. The caller removes the directory, also after an error.
 func Convert(ctx context.Context, from io.Reader, dir string, notef func(format string, args ...any)) (Counts, error) {
-	return sizes{bufferBytes: 48 << 20, blockBytes: 64 << 20}.convert(ctx, from, dir, notef)
+	return sizes{bufferBytes: 48 << 20, blockBytes: 64 << 20, joinedBytes: 1 << 20}.convert(ctx, from, dir, notef)
 }
 
 func (z sizes) convert(ctx context.Context, from io.Reader, dir string, notef func(string, ...any)) (Counts, error) {
@@ -64,11 +66,15 @@ func (z sizes) convert(ctx context.Context, from io.Reader, dir string, notef fu
 	}
 	w := &blockWriter{dir: dir, blockBytes: z.blockBytes, notef: notef}
 	defer w.close()
-	err = s.each(ctx, func(window int64, ls labels.Labels, metas []chunks.Meta) error { return w.add(ctx, window, ls, metas) })
+	j := &joiner{to: w, maxBytes: z.joinedBytes}
+	err = s.each(ctx, func(window int64, ls labels.Labels, metas []chunks.Meta) error { return j.add(ctx, window, ls, metas) })
 	if err != nil {
 		return Counts{}, err
 	}
-	if err := w.finish(ctx); err != nil {
+	if err := j.flush(ctx); err != nil {
+		return Counts{}, err
+	}
+	if err := cmp.Or(ctx.Err(), w.finish(ctx)); err != nil {
 		return Counts{}, err
 	}
 	if w.samples+s.repeated != samples {

@@ -123,7 +123,7 @@ func TestRandomLinesGiveTheSameBlocksInAnyOrder(t *testing.T) {
 		lines, want, samples := randomLines(t, r)
 		var first []string
 		for _, bufferBytes := range []int{1 << 20, 2000} {
-			got, ids, counts, err := convertText(t, sizes{bufferBytes, 2000}, strings.Join(lines, "\n"))
+			got, ids, counts, err := convertText(t, sizes{bufferBytes: bufferBytes, blockBytes: 2000}, strings.Join(lines, "\n"))
 			require.NoError(t, err)
 			require.Equal(t, want, got, "seed %d", seed)
 			require.Equal(t, Counts{samples, samples - uint64(len(want))}, counts)

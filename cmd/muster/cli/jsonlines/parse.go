@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"unicode"
 	"unicode/utf16"
@@ -64,16 +65,39 @@ func checkFormat(line []byte) error {
 	return fmt.Errorf("%.60q is not a JSON object, but perhaps CSV or an error page; %s", line, wantExport)
 }
 
+type rowFields struct {
+	Metric     field `json:"metric"`
+	Values     field `json:"values"`
+	Timestamps field `json:"timestamps"`
+}
+
+// readBareValues reads a line of an older release, whose values may be +Inf, -Inf and NaN, and reports whether the
+// rest is valid JSON.
+func (f *rowFields) readBareValues(line []byte) bool {
+	const key = `"values":`
+	start := bytes.Index(line, []byte(key+"[")) // in a label, the quotes would be escaped
+	if start < 0 {
+		return false
+	}
+	start += len(key)
+	end := start + bytes.IndexByte(line[start:], ']') + 1
+	values := line[start:end]
+	isBare := bytes.Contains(values, []byte("Inf")) || bytes.Contains(values, []byte("NaN"))
+	if !isBare || bytes.HasSuffix(bytes.TrimRight(values, "] \t"), []byte(",")) {
+		return false
+	}
+	*f = rowFields{}
+	err := json.Unmarshal(slices.Concat(line[:start], []byte("[]"), line[end:]), f)
+	f.Values = values
+	return err == nil
+}
+
 func parseRow(line []byte) (row, error) {
 	if err := checkFormat(line); err != nil {
 		return row{}, err
 	}
-	var fields struct {
-		Metric     field `json:"metric"`
-		Values     field `json:"values"`
-		Timestamps field `json:"timestamps"`
-	}
-	if err := json.Unmarshal(line, &fields); err != nil {
+	var fields rowFields
+	if err := json.Unmarshal(line, &fields); err != nil && !fields.readBareValues(line) {
 		return row{}, fmt.Errorf("it is cut off or is not valid JSON: %w", err)
 	}
 	values, hasValues := elements(fields.Values)
@@ -176,7 +200,7 @@ func cutElement(list *[]byte) []byte {
 
 func parseValue(text []byte) (float64, error) {
 	switch string(text) {
-	case "null":
+	case "null", "NaN":
 		return math.Float64frombits(value.StaleNaN), nil
 	case `"NaN"`:
 		return math.Float64frombits(value.NormalNaN), nil
