@@ -40,6 +40,7 @@ shift
 for name; do
   package=$name
   [ "$name" = promtool ] && package=prometheus
+  [ "$name" = vmagent ] && package=victoria-metrics
   if command -v "$name" >/dev/null || [ -x "bin/$name" ]; then continue; fi
   if [ "$name" = minio ]; then
     install_minio >minio.log 2>&1 || skip minio

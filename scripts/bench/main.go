@@ -7,7 +7,7 @@
 // and --small-queries it compares the CPU time of rules and of small queries with Prometheus. With
 // --scraped one real Prometheus sends node exporter metrics to all clusters at once. With --aged it
 // measures a dashboard and SLOs over months of samples; see package aged. With --steady it measures memory
-// at an ordinary load; see package steady.
+// at an ordinary load; see package steady. With --sizes it measures imports and other commands; see sizes.go.
 //
 // # Comparing two binaries
 //
@@ -92,6 +92,7 @@ type options struct {
 	scaling         string
 	history         string
 	durable         string
+	sizes           string
 	bursts          string
 	baseline        string
 	baselineShards  string
@@ -140,7 +141,8 @@ func main() {
 	flag.StringVar(&o.bursts, "bursts", "", "compare with --baseline by alternating bursts of writes and queries, under these loads: large, small, or large,small")
 	flag.StringVar(&o.history, "history", "", "check the cost of work in the bucket: reads, compaction, or reads,compaction; needs Linux, minio and thanos")
 	flag.StringVar(&o.durable, "durable", "", "check the cost of durable writes against release 0.9.0 as --baseline: all, or some of one,many,slow; needs Linux")
-	flag.StringVar(&o.baseline, "baseline", "", "another muster binary to compare with; needs --aged, --bursts, --durable, --scaling, --small-queries or --steady")
+	flag.StringVar(&o.sizes, "sizes", "", "check that the cost of commands grows with their input: all, or some of "+strings.Join(sizeParts(), ",")+"; needs Linux")
+	flag.StringVar(&o.baseline, "baseline", "", "another muster binary to compare with; needs --aged, --bursts, --durable, --scaling, --sizes, --small-queries or --steady")
 	flag.StringVar(&o.baselineShards, "baseline-shards", "", "with --bursts, the shards with which the baseline's tenants are created")
 	flag.BoolVar(&o.queries, "queries", true, "with --bursts, also compare queries")
 	flag.IntVar(&o.deletions, "deletions", 0, "with --bursts, the number of deletions that the first tenant has, except on the baseline; they match no series")
@@ -156,7 +158,7 @@ func main() {
 	}
 	flag.StringVar(&o.victoriaMetrics, "victoriametrics", installed, "directory of the vmstorage, vminsert and vmselect binaries to compare with; empty skips them")
 	installed, _ = exec.LookPath("victoria-metrics")
-	flag.StringVar(&o.victoriaSingle, "victoria-metrics", installed, "with --aged, the single-node binary to compare with if --victoriametrics is empty")
+	flag.StringVar(&o.victoriaSingle, "victoria-metrics", installed, "the single-node binary to compare with in --sizes, and in --aged if --victoriametrics is empty")
 	flag.Parse()
 	for n := range strings.SplitSeq(*nodes, ",") {
 		i, err := strconv.Atoi(n)
@@ -194,6 +196,9 @@ func run(ctx context.Context, o options) (err error) {
 	if o.durable != "" {
 		return measureDurable(ctx, o)
 	}
+	if o.sizes != "" {
+		return measureSizes(ctx, o)
+	}
 	if o.bursts != "" {
 		return measureBursts(ctx, o)
 	}
@@ -207,7 +212,7 @@ func run(ctx context.Context, o options) (err error) {
 		return measureAged(ctx, o)
 	}
 	if o.baseline != "" && !o.smallQueries {
-		return errors.New("--baseline needs --aged, --bursts, --durable, --scaling, --small-queries or --steady, such as --bursts large")
+		return errors.New("--baseline needs --aged, --bursts, --durable, --scaling, --sizes, --small-queries or --steady, such as --bursts large")
 	}
 	if o.scraped > 0 {
 		return besidePrometheus(ctx, o, measureScraped)

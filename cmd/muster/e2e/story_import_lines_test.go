@@ -40,7 +40,7 @@ func TestMovingFromVictoriaMetricsAsTheManualSays(t *testing.T) {
 		require.Contains(t, out, "0 new, 1 already imported")
 		require.Contains(t, b.importWith([]string{"-o", "json"}, file), `"repeated_samples": 1`)
 
-		b.save("vm.jsonl.gz", exportLine(`"__name__":"old"`, start.Add(96*time.Hour), "1")+exportLine(`"__name__":"other"`, start.Add(96*time.Hour), "1")+text)
+		b.save("vm.jsonl.gz", exportLine(`"__name__":"old"`, start.Add(15*24*time.Hour), "1")+exportLine(`"__name__":"other"`, start.Add(15*24*time.Hour), "1")+text)
 		out = b.importWith([]string{"--match", "old"}, file)
 		require.Equal(t, "3 complete", b.result(0))
 		b.undoImport(out)

@@ -53,7 +53,8 @@ func TestOTLPScopesAndDeltasArePointedOut(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		const delta, cumulative = 1, 2
 		b := slottedBed(t, 1, 1, fewSlots)
-		b.cli(0, "settings", "set", "tenant_defaults.otlp.promote_resource_attributes=os")
+		require.Contains(t, b.cli(0, "settings", "show", "-o", "json"), `"promote_scope_metadata": true`, "as in a new cluster")
+		b.cli(0, "settings", "set", "tenant_defaults.otlp.promote_resource_attributes=os", "tenant_defaults.otlp.promote_scope_metadata=default")
 		b.cli(0, "tenant", "create", "a")
 		require.Contains(t, b.exportSums("", cumulative, "cache", "db"), "otlp.promote_scope_metadata")
 		testkit.Until(t, "the status warns", func() bool { return len(b.otlpAlarms(0)) == 1 })
@@ -81,9 +82,13 @@ func TestAnUnusedTenantParameterGetsAWarning(t *testing.T) {
 		b.cli(0, "tenant", "create", "a")
 		require.Contains(t, b.exportSums("?tenant=b", 2, "cache"), warning)
 		for _, path := range []string{"query", "series", "labels", "label/job/values", "metadata", "rules", "status/tsdb", "status/buildinfo"} {
-			text, _ := b.askAsTenantA(http.MethodGet, path+"?query=calls&match[]=calls&tenant=b", "", "")
+			params := "?query=calls&"
+			if path == "series" {
+				params = "?match[]=calls&"
+			}
+			text, _ := b.askAsTenantA(http.MethodGet, path+params+"tenant=b", "", "")
 			require.Contains(t, text, warning, path)
-			text, header := b.askAsTenantA(http.MethodGet, path+"?query=calls&match[]=calls&tenant=a", "", "")
+			text, header := b.askAsTenantA(http.MethodGet, path+params+"tenant=a", "", "")
 			require.NotContains(t, text+header.Get("Muster-Warning"), warning, path)
 		}
 		text, header := b.askAsTenantA(http.MethodPost, "query", "application/x-www-form-urlencoded", "query=calls&tenant=b")

@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"encoding/json"
-	"fmt"
 	"net/http"
 	"path/filepath"
 	"strings"
@@ -17,18 +16,18 @@ import (
 	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 	"github.com/muster-metrics/muster/cmd/muster/server"
-	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // exportTwoHosts sends a data point of the host web1 over HTTP and of web2 over gRPC, and returns the
-// warning that both responses have.
+// warning that both responses have. Their os.type becomes a label only if it is promoted.
 func (b *bed) exportTwoHosts(tenant string) string {
 	t := b.t
 	t.Helper()
 	from := func(host string) pmetricotlp.ExportRequest {
-		time.Sleep(time.Second) // merged hosts would otherwise conflict
+		time.Sleep(time.Second)
 		r := visitors(time.Now(), 1)
 		r.Metrics().ResourceMetrics().At(0).Resource().Attributes().PutStr("host.name", host)
+		r.Metrics().ResourceMetrics().At(0).Resource().Attributes().PutStr("os.type", "linux")
 		return r
 	}
 	body, err := from("web1").MarshalJSON()
@@ -62,45 +61,37 @@ func (b *bed) otlpAlarms(i int) (all []clusterstatus.Alarm) {
 	return all
 }
 
-func TestOTLPHostsAreNotMergedUnnoticed(t *testing.T) {
+func TestPromotedAttributesBecomeLabels(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := slottedBed(t, 3, 3, fewSlots, func(c *server.Config) { c.OTLP = c.Advertise + ":0" })
-		promotes := func(tenant string) {
+		promotes := func(tenant string) bool {
 			t.Helper()
+			time.Sleep(6 * time.Minute)
 			require.Empty(t, b.exportTwoHosts(tenant))
 			require.Len(t, b.query(0, "-t", tenant, `visitors{host_name=~"web."}`), 2)
+			return len(b.query(0, "-t", tenant, `visitors{os_type="linux"}`)) == 2
 		}
-		b.cli(0, "tenant", "create", "a", "--promote-resource-attributes", "os.type")
-		require.Contains(t, b.exportTwoHosts("a"), "add host.name to the tenant's otlp.promote_resource_attributes")
-		require.Len(t, b.query(0, "-t", "a", "visitors"), 1)
-		for i := range b.nodes {
-			testkit.Until(t, fmt.Sprintf("n%d warns", i+1), func() bool { return len(b.otlpAlarms(i)) == 1 })
-		}
-		require.Contains(t, b.cli(0, "cluster", "status"), "tenant a: OTLP resources that differ only in host.name are merged")
-		advice := b.otlpAlarms(0)[0].Next[0].Command
-		require.Equal(t, "muster tenant set a --promote-resource-attributes os.type,host.name", advice)
-		b.cli(0, strings.Fields(advice)[1:]...)
+		b.cli(0, "tenant", "create", "a")
+		require.False(t, promotes("a"))
 		require.Empty(t, b.otlpAlarms(0))
-		promotes("a")
+		b.cli(0, "tenant", "set", "a", "--promote-resource-attributes", "os.type")
+		require.True(t, promotes("a"))
 		require.Contains(t, b.cli(0, "cluster", "events"), "otlp.promote_resource_attributes")
 
-		file := b.save("tenants.yaml", "- id: from-file\n  otlp:\n    promote_resource_attributes: [host.name]\n- id: none\n  otlp: {promote_resource_attributes: []}\n")
+		file := b.save("tenants.yaml", "- id: from-file\n  otlp:\n    promote_resource_attributes: [os.type]\n- id: none\n  otlp: {promote_resource_attributes: []}\n")
 		b.cli(0, "tenant", "apply", "-f", file)
 		require.NotContains(t, b.cli(0, "tenant", "apply", "-f", file), "promote", "the file and the cluster agree")
-		promotes("from-file")
-		b.cli(0, "settings", "set", "tenant_defaults.otlp.promote_resource_attributes=host.name")
-		promotes("created-by-its-first-write")
-		require.NotEmpty(t, b.exportTwoHosts("none"), "an empty list overrides the default")
+		require.True(t, promotes("from-file"))
+		b.cli(0, "settings", "set", "tenant_defaults.otlp.promote_resource_attributes=os.type")
+		require.True(t, promotes("created-by-its-first-write"))
+		require.False(t, promotes("none"), "an empty list overrides the default")
 
 		listed, snapshot := b.cli(0, "tenant", "show", "a"), filepath.Join(b.dir, "backup")
-		require.Contains(t, listed, "host.name")
+		require.Contains(t, listed, "os.type")
 		b.cli(0, "snapshot", "save", snapshot)
 		b.cli(0, "tenant", "set", "a", "--promote-resource-attributes", "")
-		require.NotEmpty(t, b.exportTwoHosts("a"))
+		require.False(t, promotes("a"))
 		b.cli(0, "snapshot", "restore", snapshot)
-		promotes("a")
-
-		time.Sleep(6 * time.Minute)
-		require.Empty(t, b.otlpAlarms(0), "the senders of the tenant none have stopped")
+		require.True(t, promotes("a"))
 	})
 }
