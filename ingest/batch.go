@@ -27,10 +27,9 @@ type batch struct {
 	frames  *pool.Buffer
 	memory  *gate.Reservation // nil if another batch holds the memory reservation
 	relabel bool              // whether the series still need relabelling; they are validated in that step
-	// extra holds the labels of extra_label, which are set in that step. added has the names of the labels that OTLP's
-	// series have only from cluster version 11 on.
+	// extra holds the labels of extra_label, which are set in that step. added is relabel.Options.Added.
 	extra labels.Labels
-	added []string
+	added func(sample int) []string
 	// isRenamed is true if the request's series may be active without those labels. The batches of its tenants then
 	// have former series.
 	isRenamed bool
@@ -118,6 +117,7 @@ func (i *Ingester) decodeBatch(r *http.Request, tenant string, v *view.View, t v
 	defer plain.Release()
 	b, err := i.layOut(r.Context(), tenant, routingView{v, t}, m, int64(len(plain.B)), memory, func(lim wire.Limits, b *wire.Batch) error {
 		if m.otlp != nil {
+			m.otlp.renames = v.Renames(i.cfg.Now())
 			return m.otlp.lay(r.Context(), plain.B, routingView{v, t}, lim, b)
 		}
 		if m.text != nil {
@@ -131,13 +131,13 @@ func (i *Ingester) decodeBatch(r *http.Request, tenant string, v *view.View, t v
 	if err != nil {
 		return nil, err
 	}
-	if m.otlp != nil {
+	if m.otlp != nil && m.otlp.points.HasAdded() {
 		b.added = m.otlp.points.Added
 	}
 	if b.wire.Arrival != 0 {
 		i.arrivals.use(b.wire.Arrival)
 	}
-	b.isRenamed = m.text == nil && (len(b.added) > 0 || !b.extra.IsEmpty()) && renames(v, i.cfg.Now())
+	b.isRenamed = m.text == nil && (b.added != nil || !b.extra.IsEmpty()) && v.Renames(i.cfg.Now())
 	return b, nil
 }
 
@@ -181,7 +181,7 @@ func (i *Ingester) layOut(ctx context.Context, tenant string, by routingView, m 
 			return b.metadata.claim(m)
 		}
 	}
-	if b.relabel = v.Relabels(t) || !m.extra.IsEmpty() || f == otlpMetrics && renames(v, i.cfg.Now()); b.relabel {
+	if b.relabel = v.Relabels(t) || !m.extra.IsEmpty() || f == otlpMetrics && v.Renames(i.cfg.Now()); b.relabel {
 		oldest, newest := lim.MinTime, lim.MaxTime
 		lim = lim.WithoutSeriesLimits()
 		if f == otlpMetrics {

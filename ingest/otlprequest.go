@@ -23,7 +23,8 @@ type otlpRequest struct {
 	warnings *prometheus.CounterVec
 	media    string // content type of the request and the response
 	points   *otlp.Points
-	rejected int // number of data points with a permanently refused sample
+	renames  bool // result of View.Renames
+	rejected int  // number of data points with a permanently refused sample
 }
 
 const (
@@ -67,7 +68,10 @@ func (e *otlpRequest) lay(ctx context.Context, body []byte, by routingView, lim 
 	if _, err := lim.Grow(int(size)); err != nil {
 		return err
 	}
-	promoted := otlp.Promoted{Attributes: by.tenant.Promoted, Scopes: by.tenant.PromoteScopes, Sources: by.view.SourceLabels, SplitLabel: by.view.SplitLabel}
+	promoted := otlp.Promoted{
+		Attributes: by.tenant.Promoted, Scopes: by.tenant.PromoteScopes,
+		Sources: by.view.SourceLabels, SplitLabel: by.view.SplitLabel, Renames: e.renames,
+	}
 	points, warnings, err := otlp.Lay(ctx, body, e.json(), promoted, lim, b)
 	if err != nil {
 		return err

@@ -7,6 +7,7 @@ import (
 
 	"github.com/muster-metrics/muster/ingest/quorum"
 	"github.com/muster-metrics/muster/ingest/view"
+	"github.com/muster-metrics/muster/ingest/wire"
 )
 
 // At the raise to cluster version 11, series gain the labels that keep their sources apart. A write then ends the
@@ -14,16 +15,11 @@ import (
 // series limit. The replicas are asked which former series exist, so a node keeps no state for this.
 
 const (
-	// renamingTime is how long a series can stay in the head after its last sample.
-	renamingTime = 3 * time.Hour
 	// lookback is how long queries return a series after its last sample.
 	lookback = 5 * time.Minute
+	// raiseLag is the time within which the nodes apply the raise.
+	raiseLag = time.Second
 )
-
-// renames reports whether series may still be active under their labels from before cluster version 11.
-func renames(v *view.View, now time.Time) bool {
-	return v.SourceLabelsFrom != 0 && v.Now(now).Sub(time.UnixMilli(v.SourceLabelsFrom)) < renamingTime
-}
 
 // formerSeries holds the former series of a batch.
 type formerSeries struct {
@@ -33,20 +29,27 @@ type formerSeries struct {
 	successors []uint64
 }
 
-// endFormer writes the stale markers for those former series of a request that exist, and returns the value of
-// Request.Active. A failure is not reported, because the sender's next request repeats the markers.
+// endFormer writes the stale markers for the former series of a request, and returns the value of Request.Active. A
+// failure is not reported, because the sender's next request repeats the markers.
+//
+// A former series is left alone if it has a sample from after the raise: either its marker, or a sample of a sender
+// that has not been renamed.
 func (i *Ingester) endFormer(ctx context.Context, r quorum.Request, former *formerSeries) []bool {
 	raised := time.UnixMilli(r.View.SourceLabelsFrom)
 	markers := former.markers.wire
-	kept := make([]bool, len(markers.Series))
-	for n, s := range markers.Series {
-		kept[n] = markers.FirstTime(s) <= raised.Add(lookback).UnixMilli()
-	}
-	if r.Tenant.Limits.ActiveSeries == 0 && !slices.Contains(kept, true) {
+	isLimited := r.Tenant.Limits.ActiveSeries > 0
+	isVisible := func(s wire.Series) bool { return markers.FirstTime(s) <= raised.Add(lookback).UnixMilli() }
+	if len(markers.Series) == 0 || !isLimited && !slices.ContainsFunc(markers.Series, isVisible) {
 		return nil
 	}
 	ending := quorum.Request{ID: r.ID, Tenant: r.Tenant, View: r.View, Batch: markers, Frames: former.markers.frames, MayBeStored: true, Exempt: true}
-	exists := i.writer.FindWritten(ctx, ending, raised.Add(-renamingTime))
+	exists, _ := i.writer.FindWritten(ctx, ending, raised.Add(-view.RenamingTime))
+	if !slices.Contains(exists, true) {
+		return nil
+	}
+	senderAhead := max(time.UnixMilli(markers.Newest).Sub(r.View.Now(i.cfg.Now())), 0)
+	_, isRecent := i.writer.FindWritten(ctx, ending, raised.Add(raiseLag+senderAhead))
+
 	continues := map[uint64]bool{}
 	for n, hash := range former.successors {
 		continues[hash] = continues[hash] || exists[n]
@@ -57,16 +60,26 @@ func (i *Ingester) endFormer(ctx context.Context, r quorum.Request, former *form
 		active[n] = continues[s.Hash]
 		isWritten[s.Hash] = true
 	}
-	for n, hash := range former.successors {
-		kept[n] = kept[n] && exists[n] && isWritten[hash]
+	kept := make([]bool, len(markers.Series))
+	for n, s := range markers.Series {
+		kept[n] = exists[n] && !isRecent[n] && isWritten[former.successors[n]] && !isWritten[s.Hash]
 	}
 	if !slices.Contains(kept, true) {
 		return active
 	}
 	markers.Keep(kept)
 	i.writer.Write(ctx, ending)
-	if r.Tenant.Limits.ActiveSeries > 0 {
+	if isLimited {
 		i.writer.Uncount(ctx, ending)
 	}
 	return active
+}
+
+// withoutFormerStarts is like a value of Limits.Starts, but drops the start timestamps from before the raise, whose
+// increase the former series have.
+func withoutFormerStarts(v *view.View, wanted func(hash uint64, start int64) bool) func(uint64, int64) bool {
+	if wanted == nil {
+		return nil
+	}
+	return func(hash uint64, start int64) bool { return start >= v.SourceLabelsFrom && wanted(hash, start) }
 }

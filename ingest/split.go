@@ -70,6 +70,9 @@ func (i *Ingester) writeRelabeled(ctx context.Context, home string, by routingVi
 		lim := i.limits(p.view, p.Tenant, p.tenant)
 		lim.Bytes = 2*p.Bytes + layoutSlack
 		lim.Grow = grow
+		if b.isRenamed {
+			lim.Starts = withoutFormerStarts(p.view, lim.Starts)
+		}
 		return lim, p.tenant.Relabel
 	})
 	core.Release()

@@ -172,6 +172,6 @@ func TestATieInTheBucketGetsAWarningAfterTheReplicasHaveExpired(t *testing.T) {
 		b.AddTenant("a")
 		got := b.members[0].query("a", "m[30d]")
 		require.False(t, got.complete)
-		require.Equal(t, []string{undecidedText(disputedSeries.String())}, got.Warnings)
+		require.Equal(t, []string{bucketConflictText([]string{disputedSeries.String()})}, got.Warnings)
 	})
 }

@@ -46,6 +46,7 @@
 //   - A standby fills gaps longer than 1.4 times the series' recent scrape interval, estimated from both servers. Gaps
 //     may remain in the two scrapes after a series' first, or if the preferred sender constantly misses scrapes while
 //     the standby is unreachable or there are several standbys.
+//   - A change of a tenant's shards or ring can store one extra sample per series.
 //   - After a loss of quorum, samples of the two servers can be stored less than 0.4 intervals apart.
 //   - A sample waits beyond failover, by default up to 80 s, if the preferred sender's next scrape is not due yet, or a
 //     replica that is needed for the decision is down.

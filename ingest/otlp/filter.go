@@ -10,7 +10,6 @@ import (
 	"go.opentelemetry.io/collector/pdata/pmetric"
 
 	"github.com/muster-metrics/muster/ingest/wire"
-	"github.com/muster-metrics/muster/proto/temporality"
 )
 
 // maxAttributes is the maximum number of attributes in one set. The converter joins the values of
@@ -42,7 +41,7 @@ func newFilter(lim wire.Limits, l *wire.Layout, b *wire.Batch, p *Points, promot
 			PreserveMultipleUnderscores: settings.LabelNamePreserveMultipleUnderscores,
 		},
 	}
-	f.sources = sources{Promoted: promoted, namer: f.labels, added: map[string]bool{}, current: map[string]*sourceAttribute{}}
+	f.sources = sources{Promoted: promoted, namer: f.labels, current: map[string]*sourceAttribute{}}
 	return f
 }
 
@@ -55,7 +54,6 @@ func (s *filter) apply(md pmetric.Metrics) error {
 		for j := range scopes.Len() {
 			s.scope(scopes.At(j))
 		}
-		s.sources.endResource()
 	}
 	return s.err
 }
@@ -97,7 +95,7 @@ func (s *filter) metric(m pmetric.Metric, every wire.Reason, ok bool) int {
 	if ok {
 		every, ok = s.checkMetric(m)
 	}
-	marksDeltas := s.sources.Sources && temporalityOf(m) == pmetric.AggregationTemporalityDelta
+	isDelta := temporalityOf(m) == pmetric.AggregationTemporalityDelta
 	drop := func(p dataPoint, samples int) bool {
 		reason, good := every, ok
 		if good {
@@ -108,11 +106,7 @@ func (s *filter) metric(m pmetric.Metric, every wire.Reason, ok bool) int {
 			s.points.filtered++
 			return true
 		}
-		s.sources.point(p.Attributes())
-		if marksDeltas {
-			p.Attributes().PutStr(temporality.Label, temporality.Delta)
-			s.sources.added[temporality.Label] = true
-		}
+		s.sources.point(p.Attributes(), isDelta)
 		return false
 	}
 	switch m.Type() {

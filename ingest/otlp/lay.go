@@ -3,7 +3,6 @@ package otlp
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 
@@ -34,9 +33,11 @@ type Promoted struct {
 	// Scopes selects the name, version, schema URL and attributes of each scope.
 	Scopes bool
 	// Sources selects the temporality of deltas, and the attributes that tell resources without a service.instance.id
-	// apart, except for the SplitLabel, which would move their series to another tenant.
+	// apart. The SplitLabel gets another name, because it would move their series to another tenant.
 	Sources    bool
 	SplitLabel string
+	// Renames is true if Points.Added is needed.
+	Renames bool
 }
 
 // Lay converts the data points of a decompressed OTLP body to series and adds them to the batch b,
@@ -55,7 +56,7 @@ func Lay(ctx context.Context, body []byte, isJSON bool, promoted Promoted, lim w
 	if err := f.apply(md); err != nil {
 		return nil, nil, err
 	}
-	p.Added = slices.Collect(maps.Keys(f.sources.added))
+	p.added = f.sources.added
 	if !promoted.Scopes {
 		a.scopes = newScopeCheck(md)
 	}

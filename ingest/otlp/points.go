@@ -13,13 +13,12 @@ import (
 type Points struct {
 	// Total is the number of data points of the request.
 	Total int
-	// Added lists the labels that series have only because of Promoted.Sources.
-	Added []string
 	// Delta names a metric with delta temporality, and MergedScopes a metric in which different scopes
 	// write to the same series. Each is "" if there is none.
 	Delta, MergedScopes string
 
 	of          []uint32            // index of the OTLP data point that each sample and exemplar of the batch came from
+	added       [][]string          // for each data point, the labels that it has only because of Promoted.Sources; may be shorter
 	refused     map[uint32]struct{} // data points with a refused sample
 	filtered    int                 // data points that were refused before conversion
 	next        uint32              // index of the next data point
@@ -36,6 +35,17 @@ func (p *Points) Refuse(sample int) {
 		p.reject(p.of[sample])
 	}
 }
+
+// Added returns the labels that the series of a sample has only because of Promoted.Sources.
+func (p *Points) Added(sample int) []string {
+	if sample >= len(p.of) || uint64(p.of[sample]) >= uint64(len(p.added)) {
+		return nil
+	}
+	return p.added[p.of[sample]]
+}
+
+// HasAdded reports whether Added returns a label for any sample.
+func (p *Points) HasAdded() bool { return len(p.added) > 0 }
 
 // Rejected returns the number of data points with a refused sample.
 func (p *Points) Rejected() int { return p.filtered + len(p.refused) }

@@ -6,6 +6,8 @@ import (
 
 	"github.com/prometheus/otlptranslator"
 	"go.opentelemetry.io/collector/pdata/pcommon"
+
+	"github.com/muster-metrics/muster/proto/temporality"
 )
 
 // distinguishing lists the attributes of OpenTelemetry's semantic conventions by which resources of
@@ -14,7 +16,8 @@ var distinguishing = []string{
 	"host.name", "host.id", "process.pid", "container.name", "container.id", "faas.instance", "aws.ecs.task.arn",
 	"k8s.cluster.name", "k8s.node.name", "k8s.namespace.name", "k8s.pod.name", "k8s.pod.uid", "k8s.container.name", "k8s.volume.name",
 	"k8s.deployment.name", "k8s.replicaset.name", "k8s.statefulset.name", "k8s.daemonset.name", "k8s.job.name", "k8s.cronjob.name",
-	"k8s.replicationcontroller.name", "k8s.hpa.name", "k8s.resourcequota.name", "faas.name", "cloud.account.id", "cloud.region",
+	"k8s.replicationcontroller.name", "k8s.hpa.name", "k8s.resourcequota.name", "faas.name",
+	"cloud.account.id", "cloud.region", "cloud.availability_zone", "cloud.resource_id",
 }
 
 // detectedNamespaces lists the namespaces that SDKs and resource detectors fill. Apart from the distinguishing ones,
@@ -40,23 +43,25 @@ type sources struct {
 	namer otlptranslator.LabelNamer
 	// of holds the attributes to promote for each resource so far.
 	of [][]string
-	// added has the labels that some series has only because of Promoted.Sources.
-	added map[string]bool
+	// added is Points.added, and points the number of data points so far.
+	added  [][]string
+	points int
 
 	// current has the chosen attributes of the last resource, by their own names and by the names of their labels.
 	current map[string]*sourceAttribute
-	points  int
+	// labels has the labels of those that the tenant does not promote anyway.
+	labels []string
+	// split is the attribute that has the name of the split label, or nil.
+	split *sourceAttribute
 }
 
-type sourceAttribute struct {
-	name, label, value string
-	copies             int // data points that have the label themselves
-}
+type sourceAttribute struct{ name, label, value string }
 
 // resource chooses the attributes of the next resource.
 func (s *sources) resource(attributes pcommon.Map) {
 	s.of = append(s.of, nil)
-	s.points = 0
+	s.labels = nil
+	s.split = nil
 	clear(s.current)
 	id, hasID := attributes.Get("service.instance.id")
 	if !s.Sources || hasID && id.AsString() != "" {
@@ -68,45 +73,70 @@ func (s *sources) resource(attributes pcommon.Map) {
 			continue
 		}
 		label, err := s.namer.Build(name)
-		if err != nil || label == s.SplitLabel || value.AsString() == "" {
+		if err != nil || value.AsString() == "" {
 			continue
 		}
 		a := &sourceAttribute{name: name, label: label, value: value.AsString()}
 		s.current[name] = a
 		s.current[label] = a
-		*names = append(*names, name)
+		switch {
+		case slices.Contains(s.Attributes, name):
+		case label == s.SplitLabel:
+			s.split = a
+		default:
+			*names = append(*names, name)
+			s.labels = append(s.labels, label)
+		}
+	}
+	s.labels = slices.Clip(s.labels)
+}
+
+// point marks the next data point if it is a delta, and keeps the resource's attributes that its own would hide.
+func (s *sources) point(attributes pcommon.Map, isDelta bool) {
+	s.points++
+	if !s.Sources {
+		return
+	}
+	added := s.labels
+	own, hidden := s.compare(attributes)
+	if len(own) > 0 {
+		added = slices.DeleteFunc(slices.Clone(added), func(label string) bool { return own[label] })
+	}
+	for _, a := range hidden {
+		attributes.PutStr(shadowedPrefix+a.name, a.value)
+		label, _ := s.namer.Build(shadowedPrefix + a.name) // the name has letters
+		added = append(added, label)
+	}
+	if isDelta {
+		attributes.PutStr(temporality.Label, temporality.Delta)
+		added = append(added, temporality.Label)
+	}
+	if len(added) > 0 && s.Renames {
+		s.added = append(s.added, make([][]string, s.points-len(s.added))...)
+		s.added[s.points-1] = added
 	}
 }
 
-// point keeps the resource's attributes that a data point's own would hide.
-func (s *sources) point(attributes pcommon.Map) {
+// compare returns the resource's labels that a data point has itself, and the attributes that need another name.
+func (s *sources) compare(attributes pcommon.Map) (own map[string]bool, hidden []*sourceAttribute) {
 	if len(s.current) == 0 {
-		return
+		return nil, nil
 	}
-	s.points++
-	var hidden []*sourceAttribute
 	for name, value := range attributes.All() {
 		a := s.current[name]
 		if a == nil || value.AsString() == "" {
 			continue
 		}
-		a.copies++
+		if own == nil {
+			own = map[string]bool{}
+		}
+		own[a.label] = true
 		if value.AsString() != a.value {
 			hidden = append(hidden, a)
 		}
 	}
-	for _, a := range hidden {
-		attributes.PutStr(shadowedPrefix+a.name, a.value)
-		label, _ := s.namer.Build(shadowedPrefix + a.name) // the name has letters
-		s.added[label] = true
+	if s.split != nil && !own[s.split.label] {
+		hidden = append(hidden, s.split)
 	}
-}
-
-// endResource records the labels that the last resource adds to its data points.
-func (s *sources) endResource() {
-	for _, a := range s.current {
-		if a.copies < s.points && !slices.Contains(s.Attributes, a.name) {
-			s.added[a.label] = true
-		}
-	}
+	return own, hidden
 }

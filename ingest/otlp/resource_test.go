@@ -12,9 +12,10 @@ import (
 	"github.com/muster-metrics/muster/ingest/wire"
 )
 
-// seriesOf returns the series of a request apart from target_info, and its sorted Points.Added.
+// seriesOf returns the series of a request apart from target_info, and all their results of Points.Added.
 func seriesOf(t *testing.T, md pmetric.Metrics, promoted Promoted) (series []string, added string) {
 	var b wire.Batch
+	promoted.Renames = true
 	p, _, err := Lay(t.Context(), encoded(t, md, false), false, promoted, testLimits, &b)
 	require.NoError(t, err)
 	readAll(t, &b, reading{float: func(ls labels.Labels, _ int64, _ float64) {
@@ -22,7 +23,12 @@ func seriesOf(t *testing.T, md pmetric.Metrics, promoted Promoted) (series []str
 			series = append(series, ls.String())
 		}
 	}})
-	return series, strings.Join(slices.Sorted(slices.Values(p.Added)), " ")
+	var names []string
+	for sample := range b.Samples {
+		names = append(names, p.Added(sample)...)
+	}
+	slices.Sort(names)
+	return series, strings.Join(slices.Compact(names), " ")
 }
 
 func TestResourcesAreKeptApart(t *testing.T) {
@@ -37,7 +43,7 @@ func TestResourcesAreKeptApart(t *testing.T) {
 		"only descriptions":       {resource: "service.name shop service.version 1 telemetry.sdk.name go process.command_line x", series: `job="shop"`},
 		"a pod":                   {resource: "k8s.pod.name p container.id c", series: `container_id="c", k8s_pod_name="p"`, added: "container_id k8s_pod_name"},
 		"a database":              {resource: "postgresql.database.name x", series: `postgresql_database_name="x"`, added: "postgresql_database_name"},
-		"the split label":         {resource: "service.name shop team x __name__ y", series: `job="shop"`},
+		"the split label":         {resource: "service.name shop team x __name__ y", series: `job="shop", resource_team="x"`, added: "resource_team"},
 		"processes of one host":   {resource: "host.name web1 process.pid 7", promoted: "host.name", series: `host_name="web1", process_pid="7"`, added: "process_pid"},
 		"copied to the point":     {resource: "host.name web1", point: "host.name web1", series: `host_name="web1"`},
 		"copied as a label":       {resource: "host.name web1", point: "host_name web1", series: `host_name="web1"`},

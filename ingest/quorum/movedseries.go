@@ -106,7 +106,10 @@ func (w *write) resendMoved(ctx context.Context) bool {
 	if len(w.quorum.seriesWith(func(e *seriesVotes, b *sampleVotes) bool { return e.replicas > 0 && b.overLimit() })) > 0 {
 		w.writer.full.note(w.ID, w.Tenant)
 	}
-	if !ok || !resharded(v, t, movedFor) {
+	if v.Renames(time.Now()) { // a series may have lost its place to a successor, although a sender still writes it
+		w.findSince = v.SourceLabelsFrom - view.RenamingTime.Milliseconds()
+	}
+	if !ok || w.findSince == 0 && !resharded(v, t, movedFor) {
 		return false
 	}
 	votes := w.findActiveSeries(ctx, v, t, series)

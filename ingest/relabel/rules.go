@@ -4,15 +4,22 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/relabel"
+
+	"github.com/muster-metrics/muster/proto/temporality"
 )
 
 // applyRules relabels a series, given a builder with its labels and an upper bound on their size in
 // bytes. If a rule drops the series, it returns empty labels and the rule's number, starting at 1.
 // Rules can multiply the size of labels, so a rule whose result could exceed the limit is not run,
-// and the error identifies it.
+// and the error identifies it. No rule can remove the label of OTLP deltas.
 func applyRules(build *labels.Builder, size, limit int, rules []*relabel.Config) (ls labels.Labels, dropped int, err error) {
+	if len(rules) == 0 {
+		return build.Labels(), 0, nil
+	}
+	kind := build.Get(temporality.Label)
 	for n, rule := range rules {
 		before := size
 		if size = sizeAfter(rule, before/2, before, len(rule.SourceLabels)*before); size > limit {
@@ -25,6 +32,9 @@ func applyRules(build *labels.Builder, size, limit int, rules []*relabel.Config)
 		if !relabel.ProcessBuilder(build, rule) {
 			return labels.EmptyLabels(), n + 1, nil
 		}
+	}
+	if kind == temporality.Delta && build.Get(model.MetricNameLabel) != "" {
+		build.Set(temporality.Label, temporality.Delta)
 	}
 	return build.Labels(), 0, nil
 }

@@ -65,8 +65,8 @@ type Options struct {
 	KeepsLabel bool
 	// Extra replaces the labels of the same names in every series, before the split.
 	Extra labels.Labels
-	// Added lists the names that a series' former labels lack, like the values in Extra.
-	Added []string
+	// Added returns the names that the former labels of a sample's series lack, like the values in Extra. It may be nil.
+	Added func(sample int) []string
 }
 
 // removed returns the label that Apply removes, or "".
@@ -169,7 +169,10 @@ func (s *Split) Apply(of func(part int) (wire.Limits, []*relabel.Config)) {
 		s.places[n] = place{first: uint32(first), samples: uint32(p.items - first)}
 		if p.Err == nil && markers[k] != nil && p.items > first {
 			build.Reset(original)
-			p.Err = p.addMarker(markers[k], build.Del(s.options.Added...), ls, rules[k])
+			if s.options.Added != nil {
+				build.Del(s.options.Added(int(series.First))...)
+			}
+			p.Err = p.addMarker(markers[k], build, ls, rules[k])
 		}
 	}
 }

@@ -135,6 +135,15 @@ func (v *View) Knows(tenant string) bool {
 // Relabels reports whether the series of a request may change their labels or their tenant.
 func (v *View) Relabels(t Tenant) bool { return v.SplitLabel != "" || len(t.Relabel) > 0 }
 
+// RenamingTime is how long a series can stay in the head after its last sample.
+const RenamingTime = 3 * time.Hour
+
+// Renames reports whether series may still be active under their labels from before SourceLabelsFrom. The argument is
+// this node's time.
+func (v *View) Renames(now time.Time) bool {
+	return v.SourceLabelsFrom != 0 && v.Now(now).Sub(time.UnixMilli(v.SourceLabelsFrom)) < RenamingTime
+}
+
 // Need returns the revision that a replica must have seen to store the tenant's samples.
 func (t Tenant) Need() uint64 { return max(t.Incarnation, t.Routed, t.FsyncFrom, t.DeletionsFrom) }
 

@@ -18,20 +18,14 @@ const (
 )
 
 // counterFunctions lists the functions that read samples as running totals.
-var counterFunctions = []string{"rate", "irate", "increase", "resets"}
+var counterFunctions = []string{"rate", "irate", "increase", "resets", "delta", "idelta", "deriv"}
 
-// CounterFunction returns the function that reads a selector's samples as running totals, or "". path holds the
-// selector's ancestors. Only the innermost range function counts, because its results are no deltas.
+// CounterFunction returns a function that reads the samples of a selector, or results made from them, as running
+// totals, or "". path holds the selector's ancestors.
 func CounterFunction(path []parser.Node) string {
-	for _, node := range slices.Backward(path) {
-		call, ok := node.(*parser.Call)
-		switch {
-		case !ok:
-		case slices.Contains(counterFunctions, call.Func.Name):
+	for _, node := range path {
+		if call, ok := node.(*parser.Call); ok && slices.Contains(counterFunctions, call.Func.Name) {
 			return call.Func.Name
-		case call.Func.Name == "last_over_time": // returns the samples unchanged
-		case slices.Contains(call.Func.ArgTypes, parser.ValueTypeMatrix):
-			return ""
 		}
 	}
 	return ""

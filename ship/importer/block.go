@@ -48,8 +48,9 @@ type ImportBlock struct {
 	// Undoable is a result of Importer.Undoable.
 	Undoable map[string]uint64
 	Options  ImportOptions
-	// Thin, if not nil, removes samples from the original series.
-	Thin Thinner
+	// Thin, if not nil, removes samples from the original series, or with ThinsLast from the relabelled and merged ones.
+	Thin      Thinner
+	ThinsLast bool
 
 	target      layout.ImportTarget
 	formerAdded labels.Labels // Added in release 0.5.0, which kept ignored labels and those of Cortex
@@ -273,14 +274,23 @@ func (b ImportBlock) relabel(ctx context.Context, block *blockdir.Reader) storag
 	}
 	set := b.series(ctx, block, tombstones.Interval{Mint: math.MinInt64, Maxt: math.MaxInt64})
 	set = classicChunks{set}
-	if b.Thin != nil {
+	if b.Thin != nil && !b.ThinsLast {
 		set = b.Thin.Apply(set)
 	}
-	return exported.Sorted(ctx, set, from, func(ls labels.Labels) labels.Labels {
+	set = exported.Sorted(ctx, set, from, func(ls labels.Labels) labels.Labels {
 		builder := write(ls)
 		rename(builder)
 		return builder.Labels()
 	}, nil)
+	if b.ThinsLast {
+		return b.Thin.Apply(set)
+	}
+	return set
+}
+
+// ShownAfterRewrite is like Shown for a series that has been relabelled.
+func (b ImportBlock) ShownAfterRewrite(ls labels.Labels) labels.Labels {
+	return exported.NamesOf(b.target.Source().Labels).Restore(ls, b.relabelledForm(), nil)
 }
 
 // form returns the form of the original block. Without a tenant label, muster cannot have renamed anything.

@@ -31,8 +31,8 @@ type Gaps struct {
 	Tenant Tenant
 	// EndMs is a time after which the tenant has no samples.
 	EndMs int64
-	// Lost holds the times of the tenant's missing and damaged blocks, which cannot be read, and count as gaps.
-	Lost tombstones.Intervals
+	// Damaged holds the times of the tenant's damaged blocks, which cannot be read, and count as gaps.
+	Damaged tombstones.Intervals
 	// LeftOut and Corrected count the samples that Send has left out or changed.
 	LeftOut, Corrected uint64
 
@@ -47,7 +47,7 @@ type readableTimes struct {
 
 // A seam is the state of a series after its last block.
 type seam struct {
-	// previous is the last imported sample, and next the tenant's first sample after that block.
+	// previous is the last sample up to the end of that block, and next the tenant's first sample after it.
 	previous, next sample
 	// The tenant has no sample from this time to next. It is math.MaxInt64 if that is not known.
 	emptyFrom int64
@@ -62,8 +62,14 @@ func (g *Gaps) Send(ctx context.Context, b importer.ImportBlock, send func(io.Re
 		}
 	}
 	times := b.Times()
-	b.Thin = &thinned{block: &b, thin: func(batch []*thinSeries) (uint64, error) { return g.thin(ctx, batch, times) }}
-	return b.Send(ctx, send)
+	b.ThinsLast = true
+	b.Thin = &thinned{show: b.ShownAfterRewrite, thin: func(batch []*thinSeries) (uint64, error) { return g.thin(ctx, batch, times) }}
+	corrected := g.Corrected
+	sent, err := b.Send(ctx, send)
+	if sent == 0 {
+		g.Corrected = corrected
+	}
+	return sent, err
 }
 
 func unreadError(err error) error {
@@ -73,9 +79,9 @@ func unreadError(err error) error {
 func (g *Gaps) listMetrics(ctx context.Context) error {
 	const margin = 2000 // the times of a lookup are rounded outwards to seconds
 	from := int64(0)
-	for _, lost := range append(slices.Clone(g.Lost), span{Mint: g.EndMs + 1, Maxt: g.EndMs}) {
-		times := span{Mint: from, Maxt: lost.Mint - 1}
-		from = lost.Maxt + 1
+	for _, damaged := range append(slices.Clone(g.Damaged), span{Mint: g.EndMs + 1, Maxt: g.EndMs}) {
+		times := span{Mint: from, Maxt: damaged.Mint - 1}
+		from = damaged.Maxt + 1
 		if times.Maxt-times.Mint < 2*margin {
 			continue
 		}
@@ -142,7 +148,7 @@ func (g *Gaps) thin(ctx context.Context, batch []*thinSeries, times span) (diges
 	}
 	for i := 0; i < len(batch) && err == nil; i++ {
 		var one uint64
-		one, err = g.finish(batch[i], all[batch[i]])
+		one, err = g.finish(batch[i], all[batch[i]], times)
 		digest += one
 	}
 	return digest, err
@@ -152,10 +158,36 @@ func (s *gapSeries) keepLacking(series *thinSeries, times span) error {
 	own, err := decode(series.chunks, times)
 	s.kept = own
 	if len(series.preferred) > 0 {
-		s.kept, _ = series.preferred.fill(own)
+		s.kept = series.preferred.lacking(own)
 		s.leftOut = len(own) - len(s.kept)
 	}
 	return err
+}
+
+// lacking returns the samples of an export for whose times s has none. Where s has the export's timestamps, it comes
+// from the same sender, and lacks all others. Elsewhere it may have the same scrapes at other timestamps.
+func (s samples) lacking(export samples) (kept samples) {
+	ours, theirs := s.withoutStale(), export.withoutStale()
+	isForeign := func(i int) bool {
+		if i < 0 || i >= len(ours) {
+			return false
+		}
+		_, isShared := export.search(ours[i].t)
+		return !isShared
+	}
+	overlaps := func(i int) bool { return isForeign(i) && export.span().InBounds(ours[i].t) }
+	for _, one := range export {
+		if _, taken := s.search(one.t); taken {
+			continue
+		}
+		next, _ := ours.search(one.t)
+		isEnclosed := isForeign(next-1) && isForeign(next) && ours[next].t-ours[next-1].t <= maxInterval
+		hasOtherSender := isEnclosed || overlaps(next-1) || overlaps(next)
+		if !hasOtherSender || !ours.covers(one.t, theirs) {
+			kept = append(kept, one)
+		}
+	}
+	return kept
 }
 
 // findNeighbours looks outside of a block's times for the tenant's samples that precede and follow the kept ones.
@@ -204,7 +236,7 @@ func (g *Gaps) findNeighbours(ctx context.Context, batch []*thinSeries, all map[
 }
 
 // finish corrects the kept samples of a series, replaces its chunks if necessary, and returns a digest of the change.
-func (g *Gaps) finish(series *thinSeries, s *gapSeries) (digest uint64, err error) {
+func (g *Gaps) finish(series *thinSeries, s *gapSeries, times span) (digest uint64, err error) {
 	var tenant samples
 	if s.before.t != noTime {
 		tenant = append(tenant, s.before)
@@ -216,6 +248,9 @@ func (g *Gaps) finish(series *thinSeries, s *gapSeries) (digest uint64, err erro
 	}
 	var corrected uint64
 	corrected, s.previous = correct(s.kept, tenant, s.previous)
+	if later := tenant.within(span{Mint: s.previous.t, Maxt: times.Maxt}); len(later) > 0 {
+		s.previous = later[len(later)-1]
+	}
 	g.seams[series.shown.Hash()] = s.seam
 	g.Corrected += corrected
 	g.LeftOut += uint64(s.leftOut)

@@ -93,7 +93,7 @@ func (p *Pair) Send(ctx context.Context, b importer.ImportBlock, send func(io.Re
 	p.earlier = append(p.earlier, new(b))
 	tenant := newTenantSource(ctx, p.Tenant, widen(b.Times()))
 	if len(others)+len(tenant.metrics) > 0 {
-		b.Thin = &thinned{block: &b, thin: func(batch []*thinSeries) (uint64, error) { return p.thin(ctx, &b, tenant, others, batch) }}
+		b.Thin = &thinned{show: b.Shown(), thin: func(batch []*thinSeries) (uint64, error) { return p.thin(ctx, &b, tenant, others, batch) }}
 	}
 	return b.Send(ctx, send)
 }

@@ -8,22 +8,25 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
-	"github.com/muster-metrics/muster/ship/importer"
+	"github.com/muster-metrics/muster/tsdb/dedup"
 )
 
 // thinned is a block's series without the samples that other sources cover.
 type thinned struct {
 	storage.ChunkSeriesSet
-	block *importer.ImportBlock
+	// show returns the labels that queries show for a series of the set.
+	show func(labels.Labels) labels.Labels
 	// thin changes the chunks of series that have a metric name, and returns a digest of the changes.
 	thin func(batch []*thinSeries) (uint64, error)
 
-	batch  []*thinSeries // starts with the current series
-	ended  bool
-	digest uint64
-	err    error
+	batch []*thinSeries // starts with the current series
+	// hasNext is true if the ChunkSeriesSet is at a series that has not been read.
+	hasBegun, hasNext bool
+	digest            uint64
+	err               error
 }
 
 type thinSeries struct {
@@ -60,21 +63,17 @@ func (t *thinned) Err() error { return cmp.Or(t.err, t.ChunkSeriesSet.Err()) }
 
 func (t *thinned) readBatch() error {
 	var named []*thinSeries
-	show := t.block.Shown()
-	for size := 0; !t.ended && size < batchSamples && len(t.batch) < batchSeries; {
-		t.ended = !t.ChunkSeriesSet.Next()
-		if t.ended {
-			break
-		}
-		at := t.ChunkSeriesSet.At()
-		metas, err := storage.ExpandChunks(at.Iterator(nil))
+	for size := 0; size < batchSamples && len(t.batch) < batchSeries; {
+		s, err := t.readSeries()
 		if err != nil {
 			return err
 		}
-		for _, m := range metas {
+		if s.stored.IsEmpty() {
+			break
+		}
+		for _, m := range s.chunks {
 			size += m.Chunk.NumSamples()
 		}
-		s := &thinSeries{stored: at.Labels(), shown: show(at.Labels()), chunks: metas}
 		t.batch = append(t.batch, s)
 		if s.shown.Has(model.MetricNameLabel) {
 			named = append(named, s)
@@ -83,6 +82,33 @@ func (t *thinned) readBatch() error {
 	digest, err := t.thin(named)
 	t.digest += digest
 	return err
+}
+
+// readSeries returns the next series, merged with the following ones of the same labels. At the end, it has no labels.
+func (t *thinned) readSeries() (s *thinSeries, err error) {
+	s = &thinSeries{}
+	if !t.hasBegun {
+		t.hasBegun = true
+		t.hasNext = t.ChunkSeriesSet.Next()
+	}
+	parts := 0
+	for ; t.hasNext && (parts == 0 || labels.Equal(s.stored, t.ChunkSeriesSet.At().Labels())); parts++ {
+		at := t.ChunkSeriesSet.At()
+		metas, err := storage.ExpandChunks(at.Iterator(nil))
+		if err != nil {
+			return nil, err
+		}
+		s.stored = at.Labels()
+		s.chunks = append(s.chunks, metas...)
+		t.hasNext = t.ChunkSeriesSet.Next()
+	}
+	s.shown = t.show(s.stored)
+	if parts > 1 {
+		slices.SortStableFunc(s.chunks, func(a, b chunks.Meta) int { return cmp.Compare(a.MinTime, b.MinTime) })
+		merged := &storage.SeriesEntry{SampleIteratorFn: func(chunkenc.Iterator) chunkenc.Iterator { return dedup.MergeGreatest(s.chunks) }}
+		s.chunks, err = storage.ExpandChunks(storage.NewSeriesToChunkEncoder(merged).Iterator(nil))
+	}
+	return s, err
 }
 
 // readSame passes the samples that a source has with the labels of a batch's series to visit, which must not change

@@ -179,7 +179,7 @@ func checkAndUpload(runs []*importRun, added map[string]string) error {
 		if err := im.verify(im.missing); err != nil {
 			return err
 		}
-		if err := im.checkFormerSteps(); err != nil {
+		if err := cmp.Or(im.checkFormerSteps(), im.checkPendingDeletions()); err != nil {
 			return err
 		}
 	}
@@ -299,9 +299,7 @@ func (im *importRun) warnOfUnread() {
 		return
 	}
 	text := "the blocks were not compared with all of the tenant's samples"
-	if im.isLines {
-		text += ", so it may get other values for times that it has"
-	} else if im.pair.HA.Omitted {
+	if im.pair.HA.Omitted {
 		text += ", so it may get both servers' samples for the same times"
 	}
 	text += ": " + im.reader.unread.Error()

@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"syscall"
 
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
 	"github.com/muster-metrics/muster/cmd/muster/cli/jsonlines"
+	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/ship/overlap"
 )
 
@@ -54,14 +56,36 @@ func (im *importRun) convert(source, dir string) error {
 
 // newGaps returns the sender of the converted blocks.
 func (im *importRun) newGaps() *overlap.Gaps {
-	g := &overlap.Gaps{Tenant: &im.reader, EndMs: endOfTomorrow(im.listing.ListedMs)}
+	g := &overlap.Gaps{Tenant: &importTenant{cl: im.cl, id: im.Tenant, isStrict: true}, EndMs: endOfTomorrow(im.listing.ListedMs)}
 	for _, l := range im.listing.Losses {
-		g.Lost = g.Lost.Add(tombstones.Interval{Mint: l.MinTime, Maxt: l.MaxTime - 1})
+		if l.Damage != "" {
+			g.Damaged = g.Damaged.Add(tombstones.Interval{Mint: l.MinTime, Maxt: l.MaxTime - 1})
+		}
 	}
 	for _, b := range im.missing {
 		g.EndMs = max(g.EndMs, b.Times().Maxt)
 	}
 	return g
+}
+
+// checkPendingDeletions refuses lines whose series and times a deletion hides that can be undone. The tenant's hidden
+// samples would look like a gap, and conflict with the import when they return.
+func (im *importRun) checkPendingDeletions() error {
+	pending := slices.DeleteFunc(slices.Clone(im.listing.Deletions), func(d layout.Deletion) bool { return d.Final != 0 || d.IsExpiry() })
+	for i := 0; im.isLines && i < len(im.missing); i++ {
+		ids, err := im.missing[i].MatchingDeletions(im.c.Context, pending, nil)
+		if err != nil {
+			return err
+		}
+		if len(ids) > 0 {
+			return &failure{
+				Code: exitConflict,
+				Text: fmt.Sprintf("%snothing was imported: deletion %d hides series and times of the export, so the tenant's gaps are not known", im.prefix, ids[0]),
+				Next: fmt.Sprintf("run `%s`, leave the series out with --match, or wait until the deletion is final", im.commandFor("series undelete", ids[0])),
+			}
+		}
+	}
+	return nil
 }
 
 func copySource(to io.Writer, source string) (err error) {

@@ -32,6 +32,8 @@ type importTenant struct {
 	id       string
 	unread   error // the first reason why samples could not be read
 	failures int
+	// isStrict is true if a response that may lack samples is an error, unless they have been lost.
+	isStrict bool
 }
 
 // ha returns the tenant's effective ha settings.
@@ -71,8 +73,7 @@ func (t *importTenant) Metrics(ctx context.Context, mint, maxt int64) ([]string,
 		Infos    []string `json:"infos"`
 	}
 	err = decode(raw, &response)
-	t.noteUnread(header, response.Warnings, response.Infos)
-	return response.Data, err
+	return response.Data, cmp.Or(err, t.noteUnread(header, response.Warnings, response.Infos))
 }
 
 func (t *importTenant) RemoteRead(ctx context.Context, body []byte) ([]byte, error) {
@@ -80,8 +81,7 @@ func (t *importTenant) RemoteRead(ctx context.Context, body []byte) ([]byte, err
 	if err != nil {
 		return nil, err
 	}
-	t.noteUnread(header, header.Values("Muster-Warning"), header.Values("Muster-Info"))
-	return raw, nil
+	return raw, t.noteUnread(header, header.Values("Muster-Warning"), header.Values("Muster-Info"))
 }
 
 // harmlessCauses are the warnings with which a result still has every sample that an import could duplicate.
@@ -95,17 +95,26 @@ var harmlessCauses = cause.Set{
 	cause.LabelsNotIgnored,
 }
 
-// noteUnread records whether a response may lack samples that the tenant has. An unknown cause counts as such.
-func (t *importTenant) noteUnread(header http.Header, warnings, infos []string) {
+// unreadableCauses are the warnings about blocks whose samples no query of the tenant returns.
+var unreadableCauses = cause.Set{cause.MissingBlock, cause.OtherCluster, cause.FormerTenant, cause.OnlyDownsampled, cause.AmbiguousLabel}
+
+// noteUnread records whether a response may lack samples that the tenant has. An unknown cause counts as such. It
+// returns that reason only if isStrict is true.
+func (t *importTenant) noteUnread(header http.Header, warnings, infos []string) error {
 	causes := causesOf(header, slices.Concat(warnings, infos)...)
-	if !slices.ContainsFunc(causes, func(c cause.Code) bool { return !harmlessCauses.Has(c) }) {
-		return
+	matters := func(c cause.Code) bool { return !harmlessCauses.Has(c) && (!t.isStrict || !unreadableCauses.Has(c)) }
+	if !slices.ContainsFunc(causes, matters) {
+		return nil
 	}
 	reason := strings.Join(warnings, "; ")
 	if causes.Has(cause.BucketUnread) {
 		reason = "samples of these times were not read from the bucket: they need " + history.EnableAdvice
 	}
+	if t.isStrict {
+		return errors.New(reason)
+	}
 	t.Unread(errors.New(reason))
+	return nil
 }
 
 func (t *importTenant) send(ctx context.Context, r request) ([]byte, http.Header, error) {

@@ -91,6 +91,7 @@ func TestCounterFunctionsRefuseDeltas(t *testing.T) {
 		for _, query := range []string{
 			"rate(orders_total[5m])", "sum(irate(orders_total[5m]))", "increase(orders_total[7d])", "resets((orders_total[5m]))",
 			"rate(sum(orders_total)[5m:15s])", "rate(last_over_time(orders_total[1m])[5m:15s])", "max_over_time(rate(orders_total[1m])[5m:])",
+			"rate(max_over_time(orders_total[1m])[5m:])", "delta(orders_total[5m])",
 		} {
 			for range 2 { // the second may use a cache
 				c.gets("/api/v1/query?query="+url.QueryEscape(query), http.StatusUnprocessableEntity, "use sum_over_time")
@@ -99,7 +100,7 @@ func TestCounterFunctionsRefuseDeltas(t *testing.T) {
 		}
 		require.InDelta(t, 10, b.scalar("a", `sum_over_time(orders_total{host_name="old"}[5m]) / 300`), 0.01)
 		require.InDelta(t, 10, b.scalar("a", `rate(orders_total{__temporality__=""}[5m])`), 0.01)
-		require.Len(t, b.query(0, "-t", "a", `rate(sum_over_time(orders_total[1h])[2m:15s])`), 2)
+		require.Len(t, b.query(0, "-t", "a", `max_over_time(sum_over_time(orders_total[1m])[5m:15s])`), 2)
 	})
 }
 
@@ -200,7 +201,7 @@ func TestAChangeOfRelabelWarnsIfItMergesActiveSeries(t *testing.T) {
 		set := func(rules string, flags ...string) string {
 			return b.messagesOf(0, append([]string{"tenant", "set", "a", "--relabel", b.save("rules.yml", rules)}, flags...)...)
 		}
-		const merging = `[{action: labeldrop, regex: pod|ip}]`
+		const merging = `[{"action": "labeldrop", "regex": "pod|ip"}]`
 		require.Contains(t, set(merging, "--dry-run"), `relabel merges 2 active series of requests into others, such as {__name__="requests"}`)
 		require.Contains(t, b.messagesOf(0, "settings", "set", "--dry-run", "tenant_defaults.relabel="+merging), "tenant a: relabel merges 2")
 		require.NotContains(t, set(`[{action: drop, source_labels: [pod], regex: x|y}]`, "--dry-run"), "warning")

@@ -1,3 +1,5 @@
+//go:build integration
+
 package e2e
 
 import (
@@ -43,7 +45,6 @@ func valuesAt(t *testing.T, address, query string, at time.Time) map[string]floa
 // A Prometheus gets the exact samples from the same vmagent.
 func TestTheMoveFromARealVictoriaMetricsKeepsResetsAndIncreases(t *testing.T) {
 	testkit.Slowest(t)
-	testkit.RequireIntegration(t, "runs VictoriaMetrics")
 	for _, name := range []string{"victoria-metrics", "vmagent", "prometheus", "prometheus-node-exporter", "curl"} {
 		testkit.Program(t, name)
 	}

@@ -74,7 +74,7 @@ func (z sizes) convert(ctx context.Context, from io.Reader, dir string, notef fu
 	if err := j.flush(ctx); err != nil {
 		return Counts{}, err
 	}
-	if err := cmp.Or(ctx.Err(), w.finish(ctx)); err != nil {
+	if err := cmp.Or(w.finish(ctx), ctx.Err()); err != nil {
 		return Counts{}, err
 	}
 	if w.samples+s.repeated != samples {

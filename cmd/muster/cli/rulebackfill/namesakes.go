@@ -10,10 +10,15 @@ import (
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/tsdb/tombstones"
 )
 
-// maxSelectorValues limits the values of one label by which a selector is narrowed.
-const maxSelectorValues = 100
+const (
+	// maxSelectorValues limits the values of one label by which a selector is narrowed.
+	maxSelectorValues = 100
+	// maxOrphanTimes limits the additional evaluations of each rule in a day.
+	maxOrphanTimes = 100
+)
 
 // A seriesSet holds labels by their hash.
 type seriesSet map[uint64]labels.Labels
@@ -24,7 +29,9 @@ type namesakes struct {
 	mint, maxt int64
 	yielded    map[*Rule]seriesSet
 	yielders   map[uint64][]*Rule
-	// unclaimed has the stored series that no rule yields.
+	// times has the times around those at which any rule yields a series.
+	times map[uint64]tombstones.Intervals
+	// unclaimed has the series with a stored result at another time.
 	unclaimed seriesSet
 }
 
@@ -48,14 +55,14 @@ func (b *run) claimOf(ctx context.Context, r *Rule, mint, maxt int64) (*claim, e
 	own := all.yielded[r]
 	if len(r.parents) > 0 { // they may have got results since
 		var err error
-		if own, err = b.yieldedBy(ctx, r, all.mint, all.maxt); err != nil {
+		if own, err = b.yieldedBy(ctx, r, all); err != nil {
 			return nil, err
 		}
 	}
 	c := &claim{series: maps.Clone(all.unclaimed)}
 	maps.Copy(c.series, own)
 	sharing := map[*Rule]bool{}
-	for hash := range own {
+	for hash := range c.series {
 		for _, other := range all.yielders[hash] {
 			sharing[other] = true
 		}
@@ -76,10 +83,10 @@ func (b *run) divide(ctx context.Context, name string, mint, maxt int64) (*names
 	}
 	all := &namesakes{
 		mint: mint - marginMs, maxt: min(min(maxt, b.EndMs)+marginMs, b.NowMs),
-		yielded: map[*Rule]seriesSet{}, yielders: map[uint64][]*Rule{}, unclaimed: seriesSet{},
+		yielded: map[*Rule]seriesSet{}, yielders: map[uint64][]*Rule{}, times: map[uint64]tombstones.Intervals{}, unclaimed: seriesSet{},
 	}
 	for _, r := range rules {
-		series, err := b.yieldedBy(ctx, r, all.mint, all.maxt)
+		series, err := b.yieldedBy(ctx, r, all)
 		if err != nil {
 			return nil, err
 		}
@@ -88,6 +95,15 @@ func (b *run) divide(ctx context.Context, name string, mint, maxt int64) (*names
 			all.yielders[hash] = append(all.yielders[hash], r)
 		}
 	}
+	orphanTimes, err := b.findUnclaimed(ctx, name, all)
+	for i := 0; i < len(rules) && err == nil; i++ {
+		err = b.findShortResults(ctx, rules[i], all, orphanTimes)
+	}
+	return all, err
+}
+
+// findUnclaimed sets all.unclaimed. It returns the first timestamps of the series that no rule yields at all.
+func (b *run) findUnclaimed(ctx context.Context, name string, all *namesakes) (orphanTimes []int64, _ error) {
 	b.inputs.reset()
 	q, err := b.inputs.queryable(querier{}).Querier(all.mint, all.maxt)
 	if err != nil {
@@ -96,28 +112,64 @@ func (b *run) divide(ctx context.Context, name string, mint, maxt int64) (*names
 	defer q.Close()
 	set := q.Select(ctx, true, nil, labels.MustNewMatcher(labels.MatchEqual, model.MetricNameLabel, name))
 	for set.Next() {
-		if ls := set.At().Labels(); all.yielders[ls.Hash()] == nil {
+		ls := set.At().Labels()
+		s := storedSeries{it: set.At().Iterator(nil)}
+		times := all.times[ls.Hash()]
+		for s.advance(); s.next.T <= all.maxt; s.advance() {
+			for len(times) > 0 && times[0].Maxt < s.next.T {
+				times = times[1:]
+			}
+			if s.next.T < all.mint || isStale(s.next) || len(times) > 0 && times[0].InBounds(s.next.T) {
+				continue
+			}
 			all.unclaimed[ls.Hash()] = ls.Copy()
+			if all.yielders[ls.Hash()] == nil {
+				orphanTimes = append(orphanTimes, s.next.T)
+			}
+			break
 		}
 	}
-	return all, cmp.Or(set.Err(), b.inputs.err)
+	slices.Sort(orphanTimes)
+	return slices.Compact(orphanTimes), cmp.Or(set.Err(), b.inputs.err)
 }
 
-// yieldedBy returns the series that a rule yields at its times in an inclusive range.
-func (b *run) yieldedBy(ctx context.Context, r *Rule, mint, maxt int64) (seriesSet, error) {
+// findShortResults adds a rule to the yielders of the unclaimed series that it yields only between its own times, as
+// another evaluator has recorded them.
+func (b *run) findShortResults(ctx context.Context, r *Rule, all *namesakes, times []int64) error {
+	b.inputs.reset()
+	e := newEvaluator(r, b, r.group.Interval().Milliseconds())
+	defer e.close()
+	for _, t := range times[:min(len(times), maxOrphanTimes)] {
+		e.untilMs = t
+		found, err := e.at(ctx, t)
+		if err != nil {
+			return err
+		}
+		for hash := range found.samples {
+			if !slices.Contains(all.yielders[hash], r) {
+				all.yielders[hash] = append(all.yielders[hash], r)
+			}
+		}
+	}
+	return nil
+}
+
+// yieldedBy returns the series that a rule yields at its times, and adds those to all.times.
+func (b *run) yieldedBy(ctx context.Context, r *Rule, all *namesakes) (seriesSet, error) {
 	b.inputs.reset()
 	intervalMs := r.group.Interval().Milliseconds()
 	e := newEvaluator(r, b, intervalMs)
 	defer e.close()
-	e.untilMs = maxt
+	e.untilMs = all.maxt
 	series := seriesSet{}
-	for t := r.group.SampleTimeFrom(mint); t <= maxt; t += intervalMs {
+	for t := r.group.SampleTimeFrom(all.mint); t <= all.maxt; t += intervalMs {
 		found, err := e.at(ctx, t)
 		if err != nil {
 			return nil, err
 		}
 		for hash, s := range found.samples {
 			series[hash] = s.Metric
+			all.times[hash] = all.times[hash].Add(tombstones.Interval{Mint: t - intervalMs + 1, Maxt: t + intervalMs - 1})
 		}
 	}
 	return series, nil
