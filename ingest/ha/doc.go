@@ -31,6 +31,9 @@
 // failover time regardless of age, so that the preferred sender can deliver its backlog too
 // (replica/standbys.go).
 //
+// Closer samples of a counter could be out of order. The preferred sender's backlog is therefore dropped where a
+// standby has filled the gap.
+//
 // # Choosing the preferred sender
 //
 // The first sender of a group becomes its preferred sender. The node that receives a standby's
