@@ -124,7 +124,7 @@ const (
 	rowTenant      = "suspended"
 	rowPage        = "web page"
 	rowPath        = "unknown path"
-	rowMethod      = "method other"
+	rowMethod      = "wrong method"
 	rowRouterLarge = "--max-decoded-bytes"
 	rowRouterBad   = "message is invalid"
 	rowInternal    = "internal error"
@@ -145,9 +145,9 @@ var refusalSites = map[string][]string{
 	"ingest.answer":            {rowSome},
 	"ingest.bodyFormat":        {rowUnsupported},
 	"ingest.bodyFormatOf":      {rowUnsupported},
-	"ingest.growBatch":         {rowLarge},
+	"ingest.seriesTooLarge":    {rowLarge},
 	"ingest.grpcError":         {rowStandby, rowRate, rowAll},
-	"ingest.parseExtraLabels":  {rowMalformed},
+	"ingest.parseParameters":   {rowMalformed},
 	"ingest.receive":           {rowLarge},
 	"ingest.remoteWrite":       {rowRouterBad, rowCredential},
 	"ingest.reportFailure":     {rowRate},

@@ -61,17 +61,15 @@ func TestTheTenantsConsoleKeepsSecrets(t *testing.T) {
 	b.do(chromedp.Navigate(link + "third"))
 	assert.NotContains(t, history("third"), "former", "the history belongs to the deleted tenant")
 
-	for text, want := range map[string]string{
-		"the query was cancelled by operator token ab12":                     "the query was cancelled by an operator",
-		"the query was cancelled by tenant a at 192.0.2.1":                   "the query was cancelled by this tenant",
-		"not enough memory for this query: the node's series use 900 MiB of": "not enough memory for this query: ask for a shorter range or fewer series, or try again later",
-		"1:5: parse error: unclosed left parenthesis":                        "1:5: parse error: unclosed left parenthesis",
+	const shown = `import('/console/api.js').then((m) => new m.Problem(422, { error: %q }, [%q]).message)`
+	for _, c := range []struct{ cause, text, want string }{
+		{"cancelled_by_operator", "the query was cancelled by operator token ab12", "the query was cancelled by an operator"},
+		{"cancelled_by_tenant", "the query was cancelled by tenant a at 192.0.2.1", "the query was cancelled by this tenant"},
+		{"query_memory", "the node's series use 900 MiB", "not enough memory for this query: ask for a shorter range or fewer series, or try again later"},
+		{"other", "1:1: incomplete answer", "1:1: incomplete answer"},
 	} {
-		assert.Equal(t, want, evaluate[string](b, fmt.Sprintf(`import('/console/api.js').then((m) => new m.Problem(422, { error: %q }).message)`, text)))
+		assert.Equal(t, c.want, evaluate[string](b, fmt.Sprintf(shown, c.text, c.cause)))
 	}
-	const withCauses = `import('/console/api.js').then((m) => new m.Problem(422, { error: %q }, [%q]).message)`
-	assert.Equal(t, "the query was cancelled by an operator", evaluate[string](b, fmt.Sprintf(withCauses, "reworded, about n1", "cancelled_by_operator")))
-	assert.Equal(t, "1:1: incomplete answer", evaluate[string](b, fmt.Sprintf(withCauses, "1:1: incomplete answer", "other")))
 
 	b.do(chromedp.Click(chromedp.CSS("nav a")))
 	assert.Contains(t, b.sees("refusals", "Nothing was refused"), "an unknown token", "an empty list does not prove that all samples were stored")

@@ -29,6 +29,7 @@ func TestSwitchingHAOnEndsTheDoubledSeries(t *testing.T) {
 	t.Parallel()
 	onClusters(t, []int{3, 5}, func(t *testing.T, b *bed) {
 		long := strings.Repeat("x", sendergroup.MaxNameBytes+1) // HA deduplication skips a sender whose name is too long, so its series keep the replica label
+		b.cli(0, "tenant", "create", "pair", "--ha=false")
 		b.write(0, "pair", upOf("eu", "a"), upOf("eu", "b"), upOf("eu", long), upOf("", "a"))
 		b.cli(0, "tenant", "set", "pair", "--ha")
 		b.write(1, "pair", upOf("eu", "b"))

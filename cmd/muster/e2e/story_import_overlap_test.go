@@ -73,7 +73,7 @@ func (b overlapBed) sumOf(metric string) (sum int) {
 
 func TestAnImportIsComparedWithTheTenant(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		b := newOverlapBed(t)
+		b := newOverlapBed(t, "--ha=false")
 		same, shifted, other := scrapedBlock(t, "m", b.start, 60, 1), scrapedBlock(t, "m", b.start+300, 60, 1), scrapedBlock(t, "m", b.start, 60, 2)
 		require.Regexp(t, "2 series would be doubled .* import with --label cluster=eu\n", b.imports("--dry-run", same))
 		require.Contains(t, b.imports("--dry-run --label cluster=eu,site=x", same), "import with --label site=\n")

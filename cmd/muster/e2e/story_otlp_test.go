@@ -72,6 +72,9 @@ func (e *exporter) expected() [][]sample {
 		job := []string{"job", "shop", "instance", "i-1"}
 		add := func(name string, at time.Time, v float64, set attribute.Set, more ...string) {
 			pairs := append(append([]string{"__name__", name}, job...), more...)
+			if name != "target_info" {
+				pairs = append(pairs, "otel_scope_name", "sdk")
+			}
 			for _, kv := range set.ToSlice() {
 				pairs = append(pairs, map[string]string{"http.route": "http_route"}[string(kv.Key)], kv.Value.AsString())
 			}
@@ -206,7 +209,7 @@ func exponentialHistogramsAreReadBackAsNative(t *testing.T, b *bed) {
 		for _, p := range rm.ScopeMetrics[0].Metrics[0].Data.(metricdata.ExponentialHistogram[float64]).DataPoints {
 			kind, _ := p.Attributes.Value("kind")
 			round = append(round, native{
-				labels: labels.FromStrings("__name__", "size_bytes", "job", "shop", "kind", kind.String()),
+				labels: labels.FromStrings("__name__", "size_bytes", "job", "shop", "otel_scope_name", "shop", "kind", kind.String()),
 				t:      p.Time.UnixMilli(), h: nativeOf(p),
 			})
 			scales[p.Scale > 8]++

@@ -112,8 +112,11 @@ func (c tokenCaller) asksForVictim(route string, header ...string) (int, string)
 	path = regexp.MustCompile(`\{\w+\}`).ReplaceAllString(path, "victim")
 	now := time.Now()
 	params := url.Values{
-		"tenant": {"victim"}, "tenant_id": {"victim"}, "query": {`{job=~".+"}`}, "match[]": {`{job=~".+"}`},
+		"tenant": {"victim"}, "tenant_id": {"victim"}, "query": {`{job=~".+"}`},
 		"start": {fmt.Sprint(now.Unix()/10*10 - 3*3600)}, "end": {fmt.Sprint(now.Unix())}, "step": {"10"}, // long enough for the result cache
+	}
+	if regexp.MustCompile(`/(series|labels|values|rules|federate|export)\b`).MatchString(path) {
+		params.Set("match[]", `{job=~".+"}`)
 	}
 	var raw []byte
 	var err error

@@ -42,6 +42,7 @@ var openRoutes = map[string]string{
 	"write GET /docs/":                                       staticReason,
 	"write GET /api/v1/receive":                              adviceReason,
 	"write GET /api/v1/write":                                adviceReason,
+	"write GET /api/v1/import/prometheus":                    adviceReason,
 	"write GET /api/v1/push":                                 adviceReason,
 	"write /api/v1/admin/tsdb/delete_series":                 adviceReason,
 	"write /api/v1/tenants/{id}/admin/tsdb/delete_series":    adviceReason,
