@@ -112,7 +112,7 @@ func lineOf(err error) int {
 
 // splitJoined returns the errors that errors.Join has combined.
 func splitJoined(err error) (all []error) {
-	joined, ok := err.(interface{ Unwrap() []error }) //nolint:errorlint // a wrapped list is one error
+	joined, ok := err.(interface{ Unwrap() []error })
 	if !ok {
 		return []error{err}
 	}

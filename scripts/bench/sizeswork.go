@@ -240,7 +240,7 @@ func (v *victoriaBench) send(ctx context.Context, path string, bodies [][]byte) 
 	var p peer
 	defer p.stop()
 	url := "http://" + free[0]
-	cmd := exec.CommandContext(ctx, v.binary, "-storageDataPath="+data, "-retentionPeriod=2y", "-httpListenAddr="+free[0]) //nolint:gosec // the user names the binary
+	cmd := exec.CommandContext(ctx, v.binary, "-storageDataPath="+data, "-retentionPeriod=2y", "-httpListenAddr="+free[0])
 	if err := p.launch(ctx, cmd, url+"/health"); err != nil {
 		return 0, err
 	}

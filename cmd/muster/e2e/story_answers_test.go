@@ -66,6 +66,9 @@ func (b *bed) sendEachWay(w anyWrite) map[string]string {
 	c := b.callerOf("http://"+b.nodes[0].cfg.Write, w.token)
 	post := func(path string, raw []byte, encoding string, header ...string) string {
 		header = append([]string{"Content-Type", "application/x-protobuf", "Content-Encoding", cmp.Or(w.encoding, encoding), "THANOS-TENANT", w.tenant, "Origin", w.origin}, header...)
+		if w.method == http.MethodGet {
+			raw = nil // a redirect drops the body
+		}
 		code, text := c.send(cmp.Or(w.method, http.MethodPost), cmp.Or(w.path, path), raw, header...)
 		assert.Equal(b.t, code == http.StatusTooManyRequests || code == http.StatusServiceUnavailable, strings.Contains(text, "Retry-After:["), text)
 		return strconv.Itoa(code)

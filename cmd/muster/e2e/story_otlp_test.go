@@ -73,7 +73,7 @@ func (e *exporter) expected() [][]sample {
 		add := func(name string, at time.Time, v float64, set attribute.Set, more ...string) {
 			pairs := append(append([]string{"__name__", name}, job...), more...)
 			if name != "target_info" {
-				pairs = append(pairs, "otel_scope_name", "sdk")
+				pairs = append(pairs, "otel_scope_name", rm.ScopeMetrics[0].Scope.Name)
 			}
 			for _, kv := range set.ToSlice() {
 				pairs = append(pairs, map[string]string{"http.route": "http_route"}[string(kv.Key)], kv.Value.AsString())
