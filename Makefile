@@ -165,7 +165,7 @@ breaking: ## fail if proto/ changes or removes a field, enum value or RPC of the
 	$(GO) -C scripts/tools run ./protogen -check ../../proto/released.txt
 
 .PHONY: libraries
-libraries: ## bundle the console's JavaScript libraries after a change in scripts/tools/console; needs npm
+libraries: ## bundle the console's JavaScript libraries after a change in scripts/tools/console; needs Node.js 26
 	cd scripts/tools/console && npm ci
 	$(GO) -C scripts/tools/console run . --out $(CURDIR)/api/console/web/lib
 

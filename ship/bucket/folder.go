@@ -14,9 +14,9 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// folder is a bucket in a local directory. Unlike objstore's filesystem provider, it writes objects
-// atomically, fsyncs them before Upload returns (the local block may then be deleted), and makes
-// them readable only by their owner.
+// folder is a bucket in a local directory. Unlike objstore's filesystem provider, it fsyncs objects
+// before Upload returns (the local block may then be deleted), makes them readable only by their
+// owner, and needs no extended attributes.
 type folder struct {
 	*filesystem.Bucket
 	root string
@@ -38,9 +38,15 @@ func openFolder(conf []byte) (*folder, error) {
 	return &folder{Bucket: inner, root: root}, nil
 }
 
+// SupportedObjectUploadOptions returns no option, because Upload has no conditions.
+func (*folder) SupportedObjectUploadOptions() []objstore.ObjectUploadOptionType { return nil }
+
 // Upload replaces an object. A crash may leave `<name>.tmp`, which the next upload of the
 // object overwrites.
-func (f *folder) Upload(ctx context.Context, name string, r io.Reader, _ ...objstore.ObjectUploadOption) error {
+func (f *folder) Upload(ctx context.Context, name string, r io.Reader, opts ...objstore.ObjectUploadOption) error {
+	if err := objstore.ValidateUploadOptions(f.SupportedObjectUploadOptions(), opts...); err != nil {
+		return err
+	}
 	if err := ctx.Err(); err != nil {
 		return err
 	}

@@ -109,6 +109,19 @@ func (b *lateBucket) SupportedIterOptions() []objstore.IterOptionType {
 	return []objstore.IterOptionType{objstore.Recursive}
 }
 
+// SupportedObjectUploadOptions returns no option until the bucket is open.
+func (b *lateBucket) SupportedObjectUploadOptions() []objstore.ObjectUploadOptionType {
+	if open := b.now(); open != nil {
+		return open.SupportedObjectUploadOptions()
+	}
+	return nil
+}
+
+func (b *lateBucket) IsConditionNotMetErr(err error) bool {
+	open := b.now()
+	return open != nil && open.IsConditionNotMetErr(err)
+}
+
 func (b *lateBucket) IsObjNotFoundErr(err error) bool {
 	open := b.now()
 	return open != nil && open.IsObjNotFoundErr(err)

@@ -1,7 +1,7 @@
 // Prometheus' compliance suite for alert generators, at one commit.
 module github.com/muster-metrics/muster/scripts/compliance/alertsuite
 
-go 1.26.7
+go 1.27.0
 
 tool github.com/prometheus/compliance/alert_generator/cmd/alert_generator_compliance_tester
 

@@ -2,7 +2,7 @@
 // its path, so it is reached by a replacement.
 module github.com/muster-metrics/muster/scripts/compliance/suite
 
-go 1.26.7
+go 1.27.0
 
 require github.com/prometheus/complicance/remotewrite2 v0.0.0
 

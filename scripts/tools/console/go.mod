@@ -1,6 +1,6 @@
 module github.com/muster-metrics/muster/scripts/tools/console
 
-go 1.26.7
+go 1.27.0
 
 require github.com/evanw/esbuild v0.28.2
 

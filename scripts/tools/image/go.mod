@@ -1,5 +1,5 @@
 module github.com/muster-metrics/muster/scripts/tools/image
 
-go 1.26.7
+go 1.27.0
 
-require golang.org/x/crypto/x509roots/fallback v0.0.0-20261030153154-30a33513ff6d
+require golang.org/x/crypto/x509roots/fallback v0.0.0-20261222204925-9fdfd382df7f

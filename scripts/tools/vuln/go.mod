@@ -1,6 +1,6 @@
 module github.com/muster-metrics/muster/scripts/tools/vuln
 
-go 1.26.7
+go 1.27.0
 
 tool golang.org/x/vuln/cmd/govulncheck
 
