@@ -75,9 +75,8 @@ func TestATokenOfAnotherClusterIsNotSent(t *testing.T) {
 		n1 := b.add("n1")
 		n1.init(entry.InitRequest{Slots: 64})
 		n2 := b.add("n2")
-		var mismatch *door.MismatchError
 		err := n2.node.Join(n2.ctx(), entry.JoinRequest{Token: otherCluster(t), Address: n1.address})
-		if !errors.As(err, &mismatch) {
+		if _, ok := errors.AsType[*door.MismatchError](err); !ok {
 			t.Errorf("join with another cluster's token: %v, want a mismatch of CAs", err)
 		}
 	})

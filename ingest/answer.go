@@ -30,8 +30,7 @@ const retryAfter = "1"
 
 // retryAfterOf returns the value of the Retry-After header for an error.
 func retryAfterOf(err error) string {
-	var e *rate.Exceeded
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*rate.Exceeded](err); ok {
 		return e.Seconds()
 	}
 	if errors.Is(err, gate.ErrThrottled) {

@@ -184,8 +184,7 @@ func (i *Ingester) countOverRate(err error, read bool) error {
 	if err == nil { // return early, because errors.As would allocate
 		return nil
 	}
-	var over *rate.Exceeded
-	if errors.As(err, &over) {
+	if over, ok := errors.AsType[*rate.Exceeded](err); ok {
 		samples := over.Samples
 		if read {
 			samples = 0

@@ -30,8 +30,7 @@ func relabelRules(field string, list *[]*clusterpb.RelabelRule) (*clusterpb.Rela
 		rules.Rules = append(rules.Rules, cmp.Or(r, &clusterpb.RelabelRule{})) // treat a JSON null as an empty rule
 	}
 	if _, err := state.CompileRelabel(rules.GetRules()); err != nil {
-		var rule *state.RuleError
-		if errors.As(err, &rule) {
+		if rule, ok := errors.AsType[*state.RuleError](err); ok {
 			field = fmt.Sprintf("%s[%d]", field, rule.Rule)
 			if rule.Field != "" {
 				field += "." + rule.Field

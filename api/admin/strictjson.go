@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"maps"
 	"reflect"
 	"strings"
 )
@@ -157,9 +158,7 @@ func fieldsOf(t reflect.Type) (fields map[string]reflect.Type, free reflect.Type
 		switch {
 		case f.Anonymous && name == "":
 			inner, _ := fieldsOf(f.Type)
-			for k, v := range inner {
-				fields[k] = v
-			}
+			maps.Copy(fields, inner)
 		case name != "" && name != "-" && f.IsExported():
 			fields[name] = f.Type
 		}

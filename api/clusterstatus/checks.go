@@ -49,9 +49,8 @@ func (s clusterView) each(f func(name string, h *clusterpb.Health) string) (foun
 func (s clusterView) health(name string) *clusterpb.Health { return health.Of(s.healths, name) }
 
 func (s clusterView) checkLeader() check {
-	var alone *cluster.NoLeaderError
 	next := "retry: an election takes a few seconds"
-	if errors.As(s.stale, &alone) {
+	if alone, ok := errors.AsType[*cluster.NoLeaderError](s.stale); ok {
 		next = alone.Next()
 	} else if s.stale != nil {
 		next = "muster cluster status"

@@ -304,8 +304,7 @@ func (o *Status) addNodes(st *state.State, healths []*clusterpb.Health) {
 // DismissedText returns an error's message. If the error means that this node was removed from the
 // cluster, it appends how to reuse the machine.
 func DismissedText(err error) string {
-	var e *state.DismissedError
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*state.DismissedError](err); ok {
 		return e.Error() + "; it is no longer a cluster member. Next: " + e.Remedy()
 	}
 	return err.Error()

@@ -36,7 +36,7 @@ func boundedNode(t *testing.T) http.Handler {
 		t.Cleanup(func() { used, _ := c.Memory.Used(); require.Zero(t, used) })
 	})
 	key, m := b.AddTenant("a"), b.members[0]
-	b.Apply(&clusterpb.PutTenant{Id: "a", Spec: &clusterpb.TenantSpec{Query: &clusterpb.QueryOptions{ExperimentalFunctions: ref(true)}}})
+	b.Apply(&clusterpb.PutTenant{Id: "a", Spec: &clusterpb.TenantSpec{Query: &clusterpb.QueryOptions{ExperimentalFunctions: new(true)}}})
 	for i := range 2000 {
 		m.write(key, labels.FromStrings("__name__", "m", "i", fmt.Sprint(i), "job", fmt.Sprint(i%20)), sample{ms(4 * time.Minute), float64(i % 3)})
 	}

@@ -41,7 +41,7 @@ type corpusSample struct {
 
 func newCorpusStorage(b *testCluster, rnd *rand.Rand) *corpusStorage {
 	key := b.AddTenant(fmt.Sprint("t", rnd.Uint64()))
-	b.Apply(&clusterpb.PutTenant{Id: key.Tenant, Spec: &clusterpb.TenantSpec{Query: &clusterpb.QueryOptions{ExperimentalFunctions: ref(true)}}})
+	b.Apply(&clusterpb.PutTenant{Id: key.Tenant, Spec: &clusterpb.TenantSpec{Query: &clusterpb.QueryOptions{ExperimentalFunctions: new(true)}}})
 	return &corpusStorage{cluster: b, rnd: rnd, key: key}
 }
 

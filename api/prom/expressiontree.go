@@ -1,6 +1,7 @@
 package prom
 
 import (
+	"maps"
 	"strconv"
 	"time"
 
@@ -14,9 +15,7 @@ type tree map[string]any
 
 // with adds the given fields to t and returns t.
 func (t tree) with(more tree) tree {
-	for name, value := range more {
-		t[name] = value
-	}
+	maps.Copy(t, more)
 	return t
 }
 

@@ -22,7 +22,7 @@ func TestOtherToolsFindWhatTheyAskAPrometheusFor(t *testing.T) {
 		b := newTestCluster(t, 1, 1, func(c *Config) {
 			c.ReadPoint = func(context.Context) (uint64, error) { return 0, errors.New("there is no leader") }
 		})
-		b.Apply(&clusterpb.PutTenant{Id: "a", Spec: &clusterpb.TenantSpec{RetentionMs: ref((3 * 24 * time.Hour).Milliseconds())}})
+		b.Apply(&clusterpb.PutTenant{Id: "a", Spec: &clusterpb.TenantSpec{RetentionMs: new((3 * 24 * time.Hour).Milliseconds())}})
 		own, all := b.members[0].api.Tenant("a"), b.members[0].api.AllTenants()
 		for path, want := range map[string]string{
 			"format_query?query=sum(rate(m[5m]))by(x)/2": `"sum by (x) (rate(m[5m])) / 2"`,
@@ -79,7 +79,7 @@ func TestExperimentalFunctionsNeedTheTenantsField(t *testing.T) {
 				require.Contains(t, got.Error, "muster tenant set a --experimental-functions", expr)
 			}
 		}
-		b.Apply(&clusterpb.PutTenant{Id: "a", Spec: &clusterpb.TenantSpec{Query: &clusterpb.QueryOptions{ExperimentalFunctions: ref(true)}}})
+		b.Apply(&clusterpb.PutTenant{Id: "a", Spec: &clusterpb.TenantSpec{Query: &clusterpb.QueryOptions{ExperimentalFunctions: new(true)}}})
 		for _, expr := range []string{"sort_by_label(m, 'x')", "limitk(2, m)"} {
 			ask(t, h, "query", instant(expr)).requireComplete(t)
 		}
@@ -113,5 +113,3 @@ func TestAQueryHasStatisticsIfTheyAreAskedFor(t *testing.T) {
 		require.Contains(t, stats("all").Stats.Timings, "evalTotalTime")
 	})
 }
-
-func ref[T any](v T) *T { return &v }

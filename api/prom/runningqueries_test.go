@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -51,10 +52,8 @@ func queriesOf(t *testing.T, b *testCluster, down ...string) map[string]*Cluster
 				return all
 			},
 			Dial: func(_ context.Context, node string) (*grpc.ClientConn, error) {
-				for _, name := range down {
-					if node == name {
-						return nil, errors.New("refused")
-					}
+				if slices.Contains(down, node) {
+					return nil, errors.New("refused")
 				}
 				return conns[node], nil
 			},

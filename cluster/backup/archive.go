@@ -17,8 +17,7 @@ import (
 func SaveArchive(path string, write func(io.Writer) error) (a *state.Archive, err error) {
 	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+"-*")
 	if err != nil {
-		var at *fs.PathError // strip the path from the error, because the temporary file's name means nothing to the caller
-		if errors.As(err, &at) {
+		if at, ok := errors.AsType[*fs.PathError](err); ok { // the temporary file's name means nothing to the caller
 			err = at.Err
 		}
 		return nil, fmt.Errorf("save the snapshot in %s: %w", filepath.Dir(path), err)

@@ -41,8 +41,7 @@ func JoinDial(ctx context.Context, address string, ca pki.Fingerprint) (*Conn, e
 		c.peer, err = verifyPinned(cs.PeerCertificates, address, ca)
 		return err
 	}))
-	var mismatch *MismatchError
-	if errors.As(err, &mismatch) {
+	if mismatch, ok := errors.AsType[*MismatchError](err); ok {
 		return nil, mismatch
 	}
 	if err != nil {

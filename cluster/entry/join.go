@@ -174,8 +174,7 @@ func (f *Formation) AskToJoin(ctx context.Context, r JoinRequest, token pki.Toke
 	}
 	defer f.Door.AnswerProbes(proof)()
 	conn, err := door.JoinClient(ctx, r.Address, token.CA)
-	var mismatch *door.MismatchError
-	if errors.As(err, &mismatch) {
+	if _, ok := errors.AsType[*door.MismatchError](err); ok {
 		return nil, err
 	}
 	if err != nil {

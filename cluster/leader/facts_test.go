@@ -372,7 +372,7 @@ func TestAMemberKeepsAVoteThatTheClusterNeeds(t *testing.T) {
 		{"n2", "", "n3", ""}, // n3 is not a voter, so it may reset its state
 	} {
 		f := newTestFacts(t, strings.Fields(c.members)...)
-		for _, name := range strings.Fields(c.silent) {
+		for name := range strings.FieldsSeq(c.silent) {
 			f.silent(name)
 		}
 		if got := refuseReset(f.Facts, c.resets); (got == nil) != (c.want == "") || !strings.Contains(got.GetMessage(), c.want) {

@@ -13,7 +13,7 @@ import (
 func newDeletionCluster(t *testing.T) *history {
 	h := newCluster(t, 2, 2)
 	h.do(&clusterpb.RaiseVersion{Version: uint32(DelayedDeletion)})
-	h.do(&clusterpb.PutTenant{Id: "a", Spec: &clusterpb.TenantSpec{RetentionMs: ref(90 * Day), Limits: &clusterpb.Limits{ActiveSeries: ref(int64(7))}}})
+	h.do(&clusterpb.PutTenant{Id: "a", Spec: &clusterpb.TenantSpec{RetentionMs: new(90 * Day), Limits: &clusterpb.Limits{ActiveSeries: new(int64(7))}}})
 	h.do(&clusterpb.CreateTenantToken{Tenant: "a", Token: &clusterpb.TenantToken{Id: "t", Hash: hashOf("t")}})
 	return h
 }
@@ -129,14 +129,14 @@ func TestADeletionNowKeepsNothing(t *testing.T) {
 
 	// With a deletion delay of 0, the tenant's data is not kept.
 	s := DefaultSettings()
-	s.DeletionDelayMs = ref(int64(0))
+	s.DeletionDelayMs = new(int64(0))
 	h.do(&clusterpb.PutSettings{Settings: s})
 	h.do(&clusterpb.PutTenant{Id: "b"})
 	h.do(&clusterpb.DeleteTenant{Id: "b"})
 	if h.state.TenantWithData("b") != nil || h.state.Purge("b") == nil {
 		t.Error("b is kept")
 	}
-	s.DeletionDelayMs = ref(int64(-1))
+	s.DeletionDelayMs = new(int64(-1))
 	h.refused(clusterpb.Refusal_INVALID, "deletion_delay", &clusterpb.PutSettings{Settings: s})
 }
 
@@ -185,7 +185,7 @@ func TestAnOlderClusterDeletesAtOnce(t *testing.T) {
 			t.Errorf("event %v", ev)
 		}
 		settings := DefaultSettings()
-		settings.DeletionDelayMs = ref(Day)
+		settings.DeletionDelayMs = new(Day)
 		for _, change := range []*clusterpb.Command{
 			command(&clusterpb.DeleteTenant{Id: "a", Now: true}), command(&clusterpb.UndeleteTenant{Id: "a"}), command(&clusterpb.PutSettings{Settings: settings}),
 		} {

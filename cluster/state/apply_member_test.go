@@ -99,16 +99,16 @@ func TestAnEmptyDirectoryReplacesAStore(t *testing.T) {
 
 func TestUpdateMember(t *testing.T) {
 	h := newCluster(t, 1, 1)
-	h.do(&clusterpb.UpdateMember{Name: "n1", Weight: ref(uint32(250)), Zone: ref("b"), HttpAddress: ref("n1:10902")})
+	h.do(&clusterpb.UpdateMember{Name: "n1", Weight: new(uint32(250)), Zone: new("b"), HttpAddress: new("n1:10902")})
 	if m := h.state.Member("n1"); m.GetWeight() != 250 || m.GetZone() != "b" || m.GetHttpAddress() != "n1:10902" || m.GetAddress() != "n1:19391" {
 		t.Fatalf("member %v", m)
 	}
 	if got := eventText(h.state.Event(h.rev)); got != "weight 100 -> 250; zone z1 -> b; http_address=n1:10902" {
 		t.Fatalf("the event says %q", got)
 	}
-	h.refused(clusterpb.Refusal_INVALID, "weight", &clusterpb.UpdateMember{Name: "n1", Weight: ref(uint32(0))})
-	h.refused(clusterpb.Refusal_INVALID, "zone", &clusterpb.UpdateMember{Name: "n1", Zone: ref("a b")})
-	h.refused(clusterpb.Refusal_INVALID, "address", &clusterpb.UpdateMember{Name: "n1", Address: ref("")})
+	h.refused(clusterpb.Refusal_INVALID, "weight", &clusterpb.UpdateMember{Name: "n1", Weight: new(uint32(0))})
+	h.refused(clusterpb.Refusal_INVALID, "zone", &clusterpb.UpdateMember{Name: "n1", Zone: new("a b")})
+	h.refused(clusterpb.Refusal_INVALID, "address", &clusterpb.UpdateMember{Name: "n1", Address: new("")})
 	h.refused(clusterpb.Refusal_INVALID, "name", &clusterpb.UpdateMember{Name: "n 1"})
 	h.refused(clusterpb.Refusal_NOT_FOUND, "", &clusterpb.UpdateMember{Name: "n9"})
 }

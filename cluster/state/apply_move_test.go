@@ -75,7 +75,7 @@ func TestJoinMovesSlotsByItself(t *testing.T) {
 func TestRebalanceOnRequest(t *testing.T) {
 	h := newCluster(t, 2, 3)
 	h.leadToRest()
-	h.do(&clusterpb.UpdateMember{Name: "n3", Weight: ref(uint32(300))})
+	h.do(&clusterpb.UpdateMember{Name: "n3", Weight: new(uint32(300))})
 	if h.leaderStep(1) != "" {
 		t.Fatal("a weight moves slots by itself")
 	}

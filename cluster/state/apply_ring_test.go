@@ -314,7 +314,7 @@ func TestUnlimitedRetentionKeepsHistory(t *testing.T) {
 	h := newCluster(t, 1, 1)
 	h.do(&clusterpb.PutRing{Name: "hard", Tenants: []string{"a"}, ReplicationFactor: 1, Slots: 8})
 	id := h.rev
-	h.do(&clusterpb.PutTenant{Id: "a", Spec: &clusterpb.TenantSpec{RetentionMs: ref(int64(0))}})
+	h.do(&clusterpb.PutTenant{Id: "a", Spec: &clusterpb.TenantSpec{RetentionMs: new(int64(0))}})
 	h.do(&clusterpb.DeleteRing{Name: "hard"})
 	h.closeAll(h.state.RingByID(id))
 	h.do(&clusterpb.CloseRoutes{Ring: id, Through: h.rev})
@@ -323,7 +323,7 @@ func TestUnlimitedRetentionKeepsHistory(t *testing.T) {
 	if r := h.state.RingByID(id); r == nil || r.Table.Ended() != 8 || len(h.state.Tenant("a").GetPastRoutes()) != 1 {
 		t.Fatalf("what is remembered: ring %v, tenant %v", r, h.state.Tenant("a"))
 	}
-	h.do(&clusterpb.PutTenant{Id: "a", Spec: &clusterpb.TenantSpec{RetentionMs: ref(Day)}})
+	h.do(&clusterpb.PutTenant{Id: "a", Spec: &clusterpb.TenantSpec{RetentionMs: new(Day)}})
 	h.do(&clusterpb.Expire{EpochsBeforeMs: h.now - 20*Day})
 	h.do(&clusterpb.Expire{EpochsBeforeMs: h.now - 20*Day})
 	if h.state.RingByID(id) != nil || len(h.state.Tenant("a").GetPastRoutes()) != 0 {

@@ -47,7 +47,7 @@ func TestADeletionOfSeriesCanBeUndoneUntilItsDelayEnds(t *testing.T) {
 	h.now += h.state.DeletionDelay() - minute
 	h.do(&clusterpb.EndDeletionDelays{})
 	h.do(first)
-	h.do(&clusterpb.PutTenant{Id: "a", Spec: &clusterpb.TenantSpec{RetentionMs: ref(30 * Day)}})
+	h.do(&clusterpb.PutTenant{Id: "a", Spec: &clusterpb.TenantSpec{RetentionMs: new(30 * Day)}})
 	require.Equal(t, map[string]bool{"y": false}, h.finalByValue())
 	h.now += minute
 	require.True(t, HasDueSeriesDeletion(h.state, h.now))

@@ -31,7 +31,7 @@ func TestSettings(t *testing.T) {
 		"move_series_per_second":   func(s *clusterpb.Settings) { s.MoveSeriesPerSecond = 0 },
 		"split_tenant_label":       func(s *clusterpb.Settings) { s.SplitTenantLabel = "__name__" },
 		"tenant_defaults.limits.request_bytes": func(s *clusterpb.Settings) {
-			s.TenantDefaults.Limits.RequestBytes = ref(int64(-1))
+			s.TenantDefaults.Limits.RequestBytes = new(int64(-1))
 		},
 	} {
 		s := DefaultSettings()
@@ -115,16 +115,16 @@ func TestQuerySettings(t *testing.T) {
 	if got := h.state.QuerySettings(); got != DefaultQuerySettings() || EmptyState().QuerySettings() != got {
 		t.Fatalf("a new cluster has %+v", got)
 	}
-	h.do(querySettingsCommand(ref(30*second), nil, ref(int64(3))))
+	h.do(querySettingsCommand(new(30*second), nil, new(int64(3))))
 	want := DefaultQuerySettings()
 	want.Timeout, want.Concurrency = 30*time.Second, 3
 	if got := h.state.QuerySettings(); got != want {
 		t.Fatalf("%+v, want %+v", got, want)
 	}
 	for field, c := range map[string]*clusterpb.PutSettings{
-		"query_timeout":     querySettingsCommand(ref(int64(0)), nil, nil),
-		"query_samples":     querySettingsCommand(nil, ref(int64(-1)), nil),
-		"query_concurrency": querySettingsCommand(nil, nil, ref(int64(1_000_000))),
+		"query_timeout":     querySettingsCommand(new(int64(0)), nil, nil),
+		"query_samples":     querySettingsCommand(nil, new(int64(-1)), nil),
+		"query_concurrency": querySettingsCommand(nil, nil, new(int64(1_000_000))),
 	} {
 		h.refused(clusterpb.Refusal_INVALID, field, c)
 	}
@@ -137,9 +137,9 @@ func TestQuerySettingsWaitForAllMembers(t *testing.T) {
 		return &clusterpb.Command{Change: &clusterpb.Command_PutSettings{PutSettings: c}}
 	}
 	for field, c := range map[string]*clusterpb.PutSettings{
-		"query_timeout":     querySettingsCommand(ref(30*second), nil, nil),
-		"query_samples":     querySettingsCommand(nil, ref(int64(1)), nil),
-		"query_concurrency": querySettingsCommand(nil, nil, ref(int64(1))),
+		"query_timeout":     querySettingsCommand(new(30*second), nil, nil),
+		"query_samples":     querySettingsCommand(nil, new(int64(1)), nil),
+		"query_concurrency": querySettingsCommand(nil, nil, new(int64(1))),
 	} {
 		r := CheckFeatures(h.state, put(c))
 		if r.GetField() != field || !strings.Contains(r.GetMessage(), "needs cluster version 3, and the cluster is at version 2") {
@@ -154,7 +154,7 @@ func TestQuerySettingsWaitForAllMembers(t *testing.T) {
 		t.Errorf("settings of an older client are refused: %v", r)
 	}
 	h.do(&clusterpb.RaiseVersion{Version: 3})
-	if r := CheckFeatures(h.state, put(querySettingsCommand(ref(30*second), nil, nil))); r != nil {
+	if r := CheckFeatures(h.state, put(querySettingsCommand(new(30*second), nil, nil))); r != nil {
 		t.Errorf("all speak version 3: %v", r)
 	}
 }

@@ -57,7 +57,7 @@ func TestInitRefusesInvalidFields(t *testing.T) {
 		"expires":            func(c *clusterpb.InitCluster) { c.Tokens = []*clusterpb.Token{nodeToken("t", 1).GetToken()} },
 		"replica_label":      func(c *clusterpb.InitCluster) { c.Settings = &clusterpb.Settings{ReplicaLabel: "tenant_id"} },
 		"tenant_defaults.retention": func(c *clusterpb.InitCluster) {
-			c.Settings = &clusterpb.Settings{TenantDefaults: &clusterpb.TenantSpec{RetentionMs: ref(int64(-1))}}
+			c.Settings = &clusterpb.Settings{TenantDefaults: &clusterpb.TenantSpec{RetentionMs: new(int64(-1))}}
 		},
 	} {
 		t.Run(field, func(t *testing.T) {
@@ -67,8 +67,6 @@ func TestInitRefusesInvalidFields(t *testing.T) {
 		})
 	}
 }
-
-func ref[T any](v T) *T { return &v }
 
 func TestExpectedVersion(t *testing.T) {
 	h := newCluster(t, 1, 1)
@@ -91,7 +89,7 @@ func TestRepeatedRequestGetsTheSameAnswer(t *testing.T) {
 	ask := func(b byte, tenant string) Result {
 		cmd := command(&clusterpb.PutTenant{Id: tenant})
 		cmd.RequestId = id(b)
-		cmd.ExpectedVersion = ref(int64(0))
+		cmd.ExpectedVersion = new(int64(0))
 		return h.send(cmd)
 	}
 	first := ask(1, "a")

@@ -180,7 +180,7 @@ func TestAddressChangeDoesNotDelayAJoin(t *testing.T) {
 	h := newCluster(t, 1, 2)
 	h.join("n3") // n3 has not received slots yet
 	h.do(&clusterpb.DrainMember{Name: "n3", Undo: true})
-	h.do(&clusterpb.UpdateMember{Name: "n2", Address: ref("n2:5")})
+	h.do(&clusterpb.UpdateMember{Name: "n2", Address: new("n2:5")})
 	if h.state.CountMoving(h.state.Ring(DefaultRing)) == 0 {
 		t.Error("an address that changes holds up the slots of a node that has joined")
 	}

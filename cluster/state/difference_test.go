@@ -28,7 +28,7 @@ func archivedAndChanged(t testing.TB) (file *State, h *history) {
 	h.do(&clusterpb.PutRing{Name: "hard", Tenants: []string{"a", "c-*"}, ReplicationFactor: 2, Nodes: []string{"n1", "n2"}, Slots: 4})
 	h.do(&clusterpb.PutRing{Name: "soft", Tenants: []string{"b"}, ReplicationFactor: 1, Slots: 4})
 	for _, id := range []string{"a", "b", "gone", "same"} {
-		h.do(&clusterpb.PutTenant{Id: id, Spec: &clusterpb.TenantSpec{RetentionMs: ref(30 * Day)}})
+		h.do(&clusterpb.PutTenant{Id: id, Spec: &clusterpb.TenantSpec{RetentionMs: new(30 * Day)}})
 	}
 	h.do(&clusterpb.CreateTenantToken{Tenant: "a", Token: &clusterpb.TenantToken{Id: "t1", Hash: hashOf("t1")}})
 	h.do(&clusterpb.CreateTenantToken{Tenant: "gone", Token: &clusterpb.TenantToken{Id: "t2", Hash: hashOf("t2")}})
@@ -37,7 +37,7 @@ func archivedAndChanged(t testing.TB) (file *State, h *history) {
 	file = h.state
 
 	h.do(&clusterpb.DeleteTenant{Id: "gone"})
-	h.do(&clusterpb.PutTenant{Id: "a", State: clusterpb.TenantState_TENANT_SUSPENDED, Spec: &clusterpb.TenantSpec{RetentionMs: ref(Day), Limits: &clusterpb.Limits{ActiveSeries: ref(int64(5))}}})
+	h.do(&clusterpb.PutTenant{Id: "a", State: clusterpb.TenantState_TENANT_SUSPENDED, Spec: &clusterpb.TenantSpec{RetentionMs: new(Day), Limits: &clusterpb.Limits{ActiveSeries: new(int64(5))}}})
 	h.do(&clusterpb.RevokeTenantToken{Tenant: "a", Id: "t1"})
 	h.do(&clusterpb.CreateTenantToken{Tenant: "a", Token: &clusterpb.TenantToken{Id: "t3", Hash: hashOf("t3")}})
 	h.do(&clusterpb.PutTenant{Id: "new"})
@@ -139,7 +139,7 @@ func TestRestoreRefusesInvalidFields(t *testing.T) {
 	file, h := archivedAndChanged(t)
 	for field, spoil := range map[string]func(*clusterpb.RestoreState){
 		"id":                 func(c *clusterpb.RestoreState) { c.Tenants[0].Id = "no/good" },
-		"retention":          func(c *clusterpb.RestoreState) { c.Tenants[0].Spec.RetentionMs = ref(int64(-1)) },
+		"retention":          func(c *clusterpb.RestoreState) { c.Tenants[0].Spec.RetentionMs = new(int64(-1)) },
 		"hash":               func(c *clusterpb.RestoreState) { c.Tenants[0].Tokens[0].Hash = []byte("short") },
 		"replication_factor": func(c *clusterpb.RestoreState) { c.Rings[0].Ring.ReplicationFactor = 9 },
 		"nodes":              func(c *clusterpb.RestoreState) { c.Rings[0].Ring.Nodes = []string{"nobody"} },

@@ -33,10 +33,10 @@ func (h *history) as(actor, source string, change proto.Message) Result {
 func TestEventsListChangedFields(t *testing.T) {
 	h := newCluster(t, 1, 3)
 	limits := func(n int64) *clusterpb.TenantSpec {
-		return &clusterpb.TenantSpec{RetentionMs: ref(15 * Day), Limits: &clusterpb.Limits{ActiveSeries: ref(n)}}
+		return &clusterpb.TenantSpec{RetentionMs: new(15 * Day), Limits: &clusterpb.Limits{ActiveSeries: new(n)}}
 	}
 	settings := DefaultSettings()
-	settings.MaxTenants, settings.TenantDefaults.RetentionMs = 7, ref(30*Day)
+	settings.MaxTenants, settings.TenantDefaults.RetentionMs = 7, new(30*Day)
 	for _, c := range []struct {
 		change proto.Message
 		says   string
@@ -158,7 +158,7 @@ func TestObjectsKnowWhoChangedThem(t *testing.T) {
 	if s := h.state.Settings(); s.GetChangedBy() != "ann" || s.GetChangedMs() != h.now {
 		t.Fatalf("settings %v", s)
 	}
-	h.as("ann", "", &clusterpb.UpdateMember{Name: "n2", Weight: ref(uint32(7))})
+	h.as("ann", "", &clusterpb.UpdateMember{Name: "n2", Weight: new(uint32(7))})
 	if m := h.state.Member("n2"); m.GetChangedBy() != "ann" || m.GetChangedMs() != h.now {
 		t.Fatalf("member %v", m)
 	}

@@ -40,7 +40,7 @@ func TestWhenSlotsMoveByThemselves(t *testing.T) {
 	h.spread(DefaultRing)
 	rests("after a node has joined")
 
-	h.do(&clusterpb.UpdateMember{Name: "n3", Weight: ref(uint32(300))})
+	h.do(&clusterpb.UpdateMember{Name: "n3", Weight: new(uint32(300))})
 	rests("another weight")
 	h.do(&clusterpb.PutRing{Name: DefaultRing, ReplicationFactor: 1, Nodes: []string{"n1", "n2"}})
 	rests("another node list")
@@ -108,7 +108,7 @@ func TestTooFewNodesKeepTheirSlots(t *testing.T) {
 	h := newCluster(t, 3, 3)
 	h.do(&clusterpb.RaiseVersion{Version: uint32(Healing)})
 	h.leadToRest()
-	h.do(&clusterpb.UpdateMember{Name: "n3", Away: ref(true)})
+	h.do(&clusterpb.UpdateMember{Name: "n3", Away: new(true)})
 	if r := h.state.Ring(DefaultRing); h.state.IsMoving(r) || len(h.state.Eligible(r)) != 3 {
 		t.Errorf("slots move for %v, nodes %v", h.state.DueMove(r), h.state.Eligible(r))
 	}
@@ -134,7 +134,7 @@ func TestALostStoreIsAlwaysReplaced(t *testing.T) {
 		},
 		"an operator has changed a weight since": func(h *history, _ func(string, bool)) {
 			h.do(&clusterpb.ActivateMember{Name: "n4"})
-			h.do(&clusterpb.UpdateMember{Name: "n1", Weight: ref(uint32(200))})
+			h.do(&clusterpb.UpdateMember{Name: "n1", Weight: new(uint32(200))})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

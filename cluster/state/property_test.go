@@ -41,7 +41,7 @@ func TestARestoredStateIsTheSame(t *testing.T) {
 				cmd.RequestId = bytes.Repeat([]byte{byte(id)}, RequestIDLen)
 			}
 			if rapid.IntRange(0, 9).Draw(rt, "expects") == 9 {
-				cmd.ExpectedVersion = ref(rapid.Int64Range(-1, int64(rev)).Draw(rt, "version"))
+				cmd.ExpectedVersion = new(rapid.Int64Range(-1, int64(rev)).Draw(rt, "version"))
 			}
 			old, before := a, encoded(t, a)
 			var ra, rb Result
@@ -97,7 +97,7 @@ func anyChange(rt *rapid.T, s *State, now int64) proto.Message {
 	name := func() string { return pick("ring", DefaultRing, "hard", "soft") }
 	number := func(label string) *int64 {
 		if v := rapid.Int64Range(-2, 100).Draw(rt, label); v >= -1 {
-			return ref(v * minute)
+			return new(v * minute)
 		}
 		return nil
 	}
@@ -137,7 +137,7 @@ func anyChange(rt *rapid.T, s *State, now int64) proto.Message {
 	case 3, 4:
 		return &clusterpb.ActivateMember{Name: node()}
 	case 5:
-		return &clusterpb.UpdateMember{Name: node(), Weight: ref(rapid.Uint32Range(0, 300).Draw(rt, "weight")), Zone: ref(pick("zone", "", "a", "?"))}
+		return &clusterpb.UpdateMember{Name: node(), Weight: new(rapid.Uint32Range(0, 300).Draw(rt, "weight")), Zone: new(pick("zone", "", "a", "?"))}
 	case 6:
 		return &clusterpb.RemoveMember{Name: node(), Force: rapid.Bool().Draw(rt, "force")}
 	case 21, 22:
@@ -306,7 +306,7 @@ func everyChange() []proto.Message {
 		initCommand("n1", 3),
 		joining("n9", "n9/a", false),
 		&clusterpb.ActivateMember{Name: "n1", Incarnation: 11},
-		&clusterpb.UpdateMember{Name: "n1", Weight: ref(uint32(50)), Zone: ref("b"), Address: ref("h:1")},
+		&clusterpb.UpdateMember{Name: "n1", Weight: new(uint32(50)), Zone: new("b"), Address: new("h:1")},
 		&clusterpb.RemoveMember{Name: "n3", Force: true},
 		&clusterpb.DrainMember{Name: "n1", Reason: "disk", Process: 7},
 		&clusterpb.BeginRemoval{Name: "n1", BucketIsEnough: true, Reason: "old"},
@@ -325,7 +325,7 @@ func everyChange() []proto.Message {
 		&clusterpb.MoveSlots{Ring: 11, Steps: []*clusterpb.SlotStep{{Slot: 1, Replicas: []uint32{1, 2}, Quorum: 1, Base: 11}}},
 		&clusterpb.CloseEpochs{Ring: 11, Epochs: []*clusterpb.EpochKey{{Slot: 1, To: 20}}},
 		&clusterpb.Expire{EpochsBeforeMs: testTime, TombstonesBeforeMs: testTime, TokensBeforeMs: testTime},
-		&clusterpb.PutTenant{Id: "b", Spec: &clusterpb.TenantSpec{RetentionMs: ref(Day), Limits: &clusterpb.Limits{ActiveSeries: ref(int64(1))}}},
+		&clusterpb.PutTenant{Id: "b", Spec: &clusterpb.TenantSpec{RetentionMs: new(Day), Limits: &clusterpb.Limits{ActiveSeries: new(int64(1))}}},
 		&clusterpb.DeleteTenant{Id: "a"},
 		&clusterpb.CreateTenantToken{Tenant: "a", Token: &clusterpb.TenantToken{Id: "t", Hash: hashOf("t")}},
 		&clusterpb.RevokeTenantToken{Tenant: "a", Id: "t"},

@@ -18,7 +18,7 @@ func newPruningCluster(t *testing.T) *history {
 func TestPutWithUndeleteRestoresTheTenantOrIsRefused(t *testing.T) {
 	h := newPruningCluster(t)
 	born := h.state.Tenant("a").GetIncarnation()
-	put := &clusterpb.PutTenant{Id: "a", Undelete: true, Spec: &clusterpb.TenantSpec{RetentionMs: ref(Day)}}
+	put := &clusterpb.PutTenant{Id: "a", Undelete: true, Spec: &clusterpb.TenantSpec{RetentionMs: new(Day)}}
 	h.refused(clusterpb.Refusal_EXISTS, "id", put)
 	h.do(&clusterpb.DeleteTenant{Id: "a", Pruned: true})
 	h.refused(clusterpb.Refusal_DELETED, "id", &clusterpb.PutTenant{Id: "a", Automatic: true})
@@ -44,10 +44,10 @@ func TestARestoreUndeletesPrunedTenantsFromVersion8(t *testing.T) {
 		h.do(&clusterpb.RaiseVersion{Version: version})
 		without := h.state
 		h.do(&clusterpb.PutRing{Name: "own", Tenants: []string{"b"}, ReplicationFactor: 1, Slots: 4})
-		h.do(&clusterpb.PutTenant{Id: "b", Spec: &clusterpb.TenantSpec{RetentionMs: ref(Day)}})
+		h.do(&clusterpb.PutTenant{Id: "b", Spec: &clusterpb.TenantSpec{RetentionMs: new(Day)}})
 		h.do(putFiles("b", ruleFile("old", 1, 0)))
 		with := h.state
-		h.do(&clusterpb.PutTenant{Id: "b", Spec: &clusterpb.TenantSpec{RetentionMs: ref(9 * Day)}})
+		h.do(&clusterpb.PutTenant{Id: "b", Spec: &clusterpb.TenantSpec{RetentionMs: new(9 * Day)}})
 		h.do(putFiles("b", ruleFile("new", 1, 0)))
 		h.do(Compare(h.state, without, RestoreOptions{Prune: true, NowMs: h.now}).Command(ArchiveHeader{}))
 

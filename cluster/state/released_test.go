@@ -141,7 +141,7 @@ func releasedHistory(t *testing.T, rt *rapid.T, version uint32) []applied {
 		// Set a request ID, so that the result and its refusal text become part of the state.
 		cmd.RequestId = binary.BigEndian.AppendUint64(make([]byte, 8), rev)
 		if rapid.IntRange(0, 19).Draw(rt, "expects") == 0 {
-			cmd.ExpectedVersion = ref(rapid.Int64Range(-2, int64(rev)).Draw(rt, "version"))
+			cmd.ExpectedVersion = new(rapid.Int64Range(-2, int64(rev)).Draw(rt, "version"))
 		}
 		b, err := EncodeCommand(cmd)
 		if err != nil {
@@ -175,15 +175,15 @@ func releasedHistory(t *testing.T, rt *rapid.T, version uint32) []applied {
 // wideChange returns random commands with fields that anyChange leaves out.
 func wideChange(rt *rapid.T, s *State) proto.Message {
 	number := func(label string) *int64 {
-		return sampled(rt, label, nil, nil, ref(int64(0)), ref(int64(-1)), ref(5*minute), ref(3*Day), ref(int64(1)<<60))
+		return sampled(rt, label, nil, nil, new(int64(0)), new(int64(-1)), new(5*minute), new(3*Day), new(int64(1)<<60))
 	}
 	spec := &clusterpb.TenantSpec{RetentionMs: number("retention"), OutOfOrderWindowMs: number("late"), FutureWindowMs: number("future")}
 	if rapid.Bool().Draw(rt, "limits") {
 		spec.Limits = &clusterpb.Limits{ActiveSeries: number("series"), SamplesPerSecond: number("rate"), BurstSamples: number("burst"), LabelValueLength: number("length")}
 	}
 	if rapid.Bool().Draw(rt, "relabel") {
-		spec.Relabel = &clusterpb.RelabelRules{Rules: []*clusterpb.RelabelRule{{Action: sampled(rt, "action", "drop", "keep", "", "none"), SourceLabels: []string{"a"}, Regex: ref("x.*"), TargetLabel: "b"}}}
-		spec.StartTimestamps = ref(clusterpb.StartTimestamps(rapid.Int32Range(0, 2).Draw(rt, "starts")))
+		spec.Relabel = &clusterpb.RelabelRules{Rules: []*clusterpb.RelabelRule{{Action: sampled(rt, "action", "drop", "keep", "", "none"), SourceLabels: []string{"a"}, Regex: new("x.*"), TargetLabel: "b"}}}
+		spec.StartTimestamps = new(clusterpb.StartTimestamps(rapid.Int32Range(0, 2).Draw(rt, "starts")))
 	}
 	id := sampled(rt, "tenant", "a", "ab", "b-1", "c")
 	switch rapid.IntRange(0, 5).Draw(rt, "wide") {

@@ -149,7 +149,7 @@ func TestSlotsOfANodeThatIsAwayHaveStandIns(t *testing.T) {
 	if after := r.state.Ring(DefaultRing).Table.Held(); !maps.Equal(before, after) {
 		t.Errorf("slots move while n5 may come back in a moment: %v, before %v", after, before)
 	}
-	r.do(&clusterpb.UpdateMember{Name: "n5", Away: ref(true)})
+	r.do(&clusterpb.UpdateMember{Name: "n5", Away: new(true)})
 	r.settle()
 	if n := r.state.Ring(DefaultRing).Table.Held()[5]; n > 0 {
 		t.Errorf("n5 is away and holds %d slots", n)
@@ -164,7 +164,7 @@ func TestSlotsOfANodeThatIsAwayHaveStandIns(t *testing.T) {
 	if n := r.state.Ring(DefaultRing).Table.Held()[5]; n > 0 {
 		t.Errorf("n5 got %d slots before it had its samples", n)
 	}
-	r.do(&clusterpb.UpdateMember{Name: "n5", Away: ref(false)})
+	r.do(&clusterpb.UpdateMember{Name: "n5", Away: new(false)})
 	r.settle()
 	if after := r.state.Ring(DefaultRing).Table.Held(); !maps.Equal(before, after) {
 		t.Errorf("the slots are spread as %v, before %v", after, before)
@@ -176,7 +176,7 @@ func TestSlotsOfANodeThatIsAwayHaveStandIns(t *testing.T) {
 // marked as back.
 func TestANodeThatWasAwayTakesMissingCopiesOnceItCountsAsBack(t *testing.T) {
 	r := newRepairs(t, 3, 5)
-	r.do(&clusterpb.UpdateMember{Name: "n5", Away: ref(true)})
+	r.do(&clusterpb.UpdateMember{Name: "n5", Away: new(true)})
 	r.settle()
 	r.do(&clusterpb.DrainMember{Name: "n4", Process: 1})
 	r.do(&clusterpb.RemoveMember{Name: "n2", Force: true})
@@ -184,7 +184,7 @@ func TestANodeThatWasAwayTakesMissingCopiesOnceItCountsAsBack(t *testing.T) {
 	if why, n := r.lacking(), r.state.Ring(DefaultRing).Table.Held()[5]; why != "" || n > 0 {
 		t.Errorf("n5 holds %d slots before it counts as back; %s", n, why)
 	}
-	r.do(&clusterpb.UpdateMember{Name: "n5", Away: ref(false)})
+	r.do(&clusterpb.UpdateMember{Name: "n5", Away: new(false)})
 	r.settle()
 	if why, n := r.lacking(), r.state.Ring(DefaultRing).Table.Held()[5]; why != "" || n == 0 {
 		t.Errorf("n5 is back and holds %d slots; %s", n, why)
@@ -215,7 +215,7 @@ func TestSlotsHaveAsManyCopiesAsPresentNodesAllow(t *testing.T) {
 				r.apply(&clusterpb.DrainMember{Name: name, Undo: true})
 				delete(r.away, name)
 			case kind == 6:
-				r.apply(&clusterpb.UpdateMember{Name: name, Away: ref(r.away[name])})
+				r.apply(&clusterpb.UpdateMember{Name: name, Away: new(r.away[name])})
 			case kind == 3 && r.away[name]:
 				r.apply(&clusterpb.RemoveMember{Name: name, Force: true})
 			case kind == 4 && r.away[name]:

@@ -216,9 +216,9 @@ func TestRuleOptionsAreValidatedAndResolved(t *testing.T) {
 	}
 	many, longest := strings.Split("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefg", ""), strings.Repeat("v", maxExternalValueBytes)
 	for field, invalid := range map[string][]*clusterpb.RuleOptions{
-		"alertmanager":    {{Alertmanager: ref("")}, {Alertmanager: ref("http://u:secret@am")}},
-		"external_url":    {{ExternalUrl: ref("grafana")}, {ExternalUrl: ref("https://u:secret@g/")}, {ExternalUrl: ref("https://g/%zz")}, {ExternalUrl: ref("https://g/" + strings.Repeat("x", maxLinkBytes))}},
-		"generator_url":   {{GeneratorUrl: ref("https://g/")}, {GeneratorUrl: ref("javascript:{expr}")}},
+		"alertmanager":    {{Alertmanager: new("")}, {Alertmanager: new("http://u:secret@am")}},
+		"external_url":    {{ExternalUrl: new("grafana")}, {ExternalUrl: new("https://u:secret@g/")}, {ExternalUrl: new("https://g/%zz")}, {ExternalUrl: new("https://g/" + strings.Repeat("x", maxLinkBytes))}},
+		"generator_url":   {{GeneratorUrl: new("https://g/")}, {GeneratorUrl: new("javascript:{expr}")}},
 		"max_sample_wait": {{MaxSampleWaitMs: new(int64(-1))}, {MaxSampleWaitMs: new(hour + 1)}},
 		"query_offset":    {{QueryOffsetMs: new(int64(-1))}, {QueryOffsetMs: new(hour + 1)}},
 		"external_labels": {labelled("", "a"), labelled("v", "__name__"), labelled("v", "a", "a"), labelled("v", many...), labelled(longest+"v", "a")},
@@ -233,12 +233,12 @@ func TestRuleOptionsAreValidatedAndResolved(t *testing.T) {
 
 	const explore = `https://[::1]:3000/explore?left={"queries":[{"expr":%22{expr}%22}]}`
 	settings, defaults := DefaultSettings(), labelled("eu", "region")
-	defaults.ExternalUrl, defaults.GeneratorUrl, defaults.SelfService = ref("http://g"), ref(explore), ref(true)
+	defaults.ExternalUrl, defaults.GeneratorUrl, defaults.SelfService = new("http://g"), new(explore), new(true)
 	settings.TenantDefaults.Rules = defaults
 	h.do(&clusterpb.PutSettings{Settings: settings})
 	require.Equal(t, RuleOptions{"default", map[string]string{"region": "eu"}, "http://g", explore, true, 0, DefaultQueryOffset}, h.state.RuleOptions(h.state.Tenant("ab")))
 	own := labelled("")
-	own.Alertmanager, own.ExternalUrl, own.SelfService = ref("own"), ref(""), ref(false)
+	own.Alertmanager, own.ExternalUrl, own.SelfService = new("own"), new(""), new(false)
 	h.do(withRuleOptions(nil))
 	h.do(withRuleOptions(own))
 	require.Equal(t, RuleOptions{Alertmanager: "own", GeneratorURL: explore, QueryOffset: DefaultQueryOffset}, h.state.RuleOptions(h.state.Tenant("a")))

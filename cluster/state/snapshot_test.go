@@ -29,7 +29,7 @@ func smallState(t testing.TB) *State {
 	r := h.state.Ring(DefaultRing)
 	h.do(&clusterpb.MoveSlots{Ring: r.Spec.GetId(), Steps: []*clusterpb.SlotStep{{Slot: 1, Replicas: []uint32{2}, Quorum: 1, Base: r.Spec.GetId()}}})
 	h.closeAll(h.state.Ring(DefaultRing))
-	h.do(&clusterpb.PutTenant{Id: "a", Spec: &clusterpb.TenantSpec{RetentionMs: ref(Day), Limits: &clusterpb.Limits{ActiveSeries: ref(int64(0))}}})
+	h.do(&clusterpb.PutTenant{Id: "a", Spec: &clusterpb.TenantSpec{RetentionMs: new(Day), Limits: &clusterpb.Limits{ActiveSeries: new(int64(0))}}})
 	h.do(&clusterpb.CreateTenantToken{Tenant: "a", Token: &clusterpb.TenantToken{Id: "t", Hash: hashOf("t")}})
 	h.do(&clusterpb.PutTenant{Id: "b", Automatic: true})
 	h.do(&clusterpb.DeleteTenant{Id: "b"})

@@ -11,7 +11,7 @@ import (
 
 func TestTenantLifecycle(t *testing.T) {
 	h := newCluster(t, 1, 1)
-	spec := &clusterpb.TenantSpec{RetentionMs: ref(int64(0)), Limits: &clusterpb.Limits{ActiveSeries: ref(int64(5))}}
+	spec := &clusterpb.TenantSpec{RetentionMs: new(int64(0)), Limits: &clusterpb.Limits{ActiveSeries: new(int64(5))}}
 	res := h.do(&clusterpb.PutTenant{Id: "a", Spec: spec})
 	*spec.RetentionMs = 7 // changing the caller's spec must not affect the state
 	tn := h.state.Tenant("a")
@@ -49,7 +49,7 @@ func TestTenantLifecycle(t *testing.T) {
 
 func TestFirstWriteCreatesTheTenant(t *testing.T) {
 	h := newCluster(t, 1, 1)
-	auto := &clusterpb.PutTenant{Id: "a", Automatic: true, State: clusterpb.TenantState_TENANT_SUSPENDED, Spec: &clusterpb.TenantSpec{RetentionMs: ref(int64(5))}}
+	auto := &clusterpb.PutTenant{Id: "a", Automatic: true, State: clusterpb.TenantState_TENANT_SUSPENDED, Spec: &clusterpb.TenantSpec{RetentionMs: new(int64(5))}}
 	v := h.do(auto).Version
 	tn, events := h.state.Tenant("a"), len(h.state.Events(0))
 	if tn.GetState() != clusterpb.TenantState_TENANT_ACTIVE || tn.GetSpec() != nil {
@@ -72,14 +72,14 @@ func TestFirstWriteCreatesTheTenant(t *testing.T) {
 
 func TestPutTenantRefusesByField(t *testing.T) {
 	h := newCluster(t, 1, 1)
-	minus := ref(int64(-1))
+	minus := new(int64(-1))
 	for field, put := range map[string]*clusterpb.PutTenant{
 		"id":                        {Id: "a b"},
 		"state":                     {Id: "a", State: 7},
 		"retention":                 {Id: "a", Spec: &clusterpb.TenantSpec{RetentionMs: minus}},
-		"out_of_order_window":       {Id: "a", Spec: &clusterpb.TenantSpec{OutOfOrderWindowMs: ref(int64(1) << 62)}},
+		"out_of_order_window":       {Id: "a", Spec: &clusterpb.TenantSpec{OutOfOrderWindowMs: new(int64(1) << 62)}},
 		"future_window":             {Id: "a", Spec: &clusterpb.TenantSpec{FutureWindowMs: minus}},
-		"start_timestamps":          {Id: "a", Spec: &clusterpb.TenantSpec{StartTimestamps: ref(clusterpb.StartTimestamps(7))}},
+		"start_timestamps":          {Id: "a", Spec: &clusterpb.TenantSpec{StartTimestamps: new(clusterpb.StartTimestamps(7))}},
 		"limits.active_series":      {Id: "a", Spec: &clusterpb.TenantSpec{Limits: &clusterpb.Limits{ActiveSeries: minus}}},
 		"limits.burst_samples":      {Id: "a", Spec: &clusterpb.TenantSpec{Limits: &clusterpb.Limits{BurstSamples: minus}}},
 		"limits.label_value_length": {Id: "a", Spec: &clusterpb.TenantSpec{Limits: &clusterpb.Limits{LabelValueLength: minus}}},
@@ -136,11 +136,11 @@ func TestTenantConfigFillsInDefaults(t *testing.T) {
 		t.Fatalf("defaults %+v", c)
 	}
 	s := DefaultSettings()
-	s.TenantDefaults = &clusterpb.TenantSpec{RetentionMs: ref(Day), Limits: &clusterpb.Limits{ActiveSeries: ref(int64(9)), Exemplars: ref(int64(0))}}
+	s.TenantDefaults = &clusterpb.TenantSpec{RetentionMs: new(Day), Limits: &clusterpb.Limits{ActiveSeries: new(int64(9)), Exemplars: new(int64(0))}}
 	h.do(&clusterpb.PutSettings{Settings: s})
 	h.do(&clusterpb.PutTenant{Id: "a", Spec: &clusterpb.TenantSpec{
-		OutOfOrderWindowMs: ref(int64(0)), FutureWindowMs: ref(int64(0)),
-		Limits: &clusterpb.Limits{ActiveSeries: ref(int64(0)), BurstSamples: ref(int64(3))},
+		OutOfOrderWindowMs: new(int64(0)), FutureWindowMs: new(int64(0)),
+		Limits: &clusterpb.Limits{ActiveSeries: new(int64(0)), BurstSamples: new(int64(3))},
 	}})
 	c := h.state.TenantConfig(h.state.Tenant("a"))
 	if c.Retention != Day || c.OutOfOrderWindow != 10*minute || c.FutureWindow != 0 {
@@ -170,12 +170,12 @@ func TestStartTimestampsAreIgnoredUnlessAskedFor(t *testing.T) {
 
 func TestTheWidestWindowIsNeverForgotten(t *testing.T) {
 	h := newCluster(t, 1, 1)
-	h.do(&clusterpb.PutTenant{Id: "a", Spec: &clusterpb.TenantSpec{OutOfOrderWindowMs: ref(Day)}})
+	h.do(&clusterpb.PutTenant{Id: "a", Spec: &clusterpb.TenantSpec{OutOfOrderWindowMs: new(Day)}})
 	if w := h.state.WidestWindow(); w != Day+10*minute {
 		t.Fatalf("widest window %d", w)
 	}
 	s := DefaultSettings()
-	s.TenantDefaults.FutureWindowMs = ref(hour)
+	s.TenantDefaults.FutureWindowMs = new(hour)
 	h.do(&clusterpb.PutSettings{Settings: s})
 	if w := h.state.WidestWindow(); w != Day+hour {
 		t.Fatalf("widest window %d after the default changed", w)
@@ -216,8 +216,8 @@ func TestWalkTenantsIsInOrderAndGoesOn(t *testing.T) {
 
 func TestLongestRetention(t *testing.T) {
 	h := newCluster(t, 1, 1)
-	h.do(&clusterpb.PutTenant{Id: "for-ever", Spec: &clusterpb.TenantSpec{RetentionMs: ref(int64(0))}})
-	h.do(&clusterpb.PutTenant{Id: "long", Spec: &clusterpb.TenantSpec{RetentionMs: ref(90 * Day)}})
+	h.do(&clusterpb.PutTenant{Id: "for-ever", Spec: &clusterpb.TenantSpec{RetentionMs: new(int64(0))}})
+	h.do(&clusterpb.PutTenant{Id: "long", Spec: &clusterpb.TenantSpec{RetentionMs: new(90 * Day)}})
 	if got := h.state.LongestRetention(); got != 90*Day {
 		t.Fatalf("longest finite retention %d", got)
 	}

@@ -40,8 +40,7 @@ func (c *Compactor) Compact(ctx context.Context, of Erasure, blocks []catalogue.
 		defer inputs[i].Remove()
 	}
 	output, err := t.rewrite(ctx, inputs, proceed)
-	var unread *layout.InputError
-	if errors.As(err, &unread) {
+	if unread, ok := errors.AsType[*layout.InputError](err); ok {
 		i := slices.IndexFunc(blocks, func(b catalogue.Block) bool { return b.ID == unread.Block })
 		layout.NoteFailure(c.Rechecks, &blocks[i], err)
 		return fmt.Errorf("block %s: %w", unread.Block, err)

@@ -214,8 +214,7 @@ func (t *tenantRewriter) merge(ctx context.Context, inputs []*layout.Download, d
 		Merge: dedup.MergeGreatest, Deleted: inputs[0].Filter.Times,
 		SegmentBytes: segmentBytes, Progress: progress,
 	})
-	var unread *merge.InputError
-	if errors.As(err, &unread) {
+	if unread, ok := errors.AsType[*merge.InputError](err); ok {
 		err = &layout.InputError{Block: inputs[unread.Index].ID, Err: fmt.Errorf("%w: %w", layout.ErrUnreadable, err)}
 	}
 	return out, err

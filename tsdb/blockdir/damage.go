@@ -68,7 +68,6 @@ func CheckEach(ctx context.Context, dir string, id ulid.ULID, visit func(labels.
 // classifyError wraps err in ErrDamaged if only corrupt files of the block in dir can have caused it.
 func classifyError(dir string, err error) error {
 	var refused syscall.Errno
-	var missing *fs.PathError
 	switch {
 	case err == nil || errors.Is(err, errBlockVersion):
 		return err
@@ -76,7 +75,7 @@ func classifyError(dir string, err error) error {
 		if _, gone := os.Stat(dir); gone != nil {
 			return err // the entire block was removed or moved, or the disk has failed
 		}
-		if errors.As(err, &missing) {
+		if missing, ok := errors.AsType[*fs.PathError](err); ok {
 			return fmt.Errorf("%w: %s is missing", ErrDamaged, filepath.Base(missing.Path))
 		}
 	case errors.As(err, &refused):

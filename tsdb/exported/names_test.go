@@ -34,7 +34,7 @@ func TestARenamedLabelTakesTheNextFreeName(t *testing.T) {
 
 func parse(text string) labels.Labels {
 	out := map[string]string{}
-	for _, l := range strings.Split(strings.Trim(text, "{}"), ", ") {
+	for l := range strings.SplitSeq(strings.Trim(text, "{}"), ", ") {
 		if name, value, ok := strings.Cut(l, "="); ok {
 			out[name] = strings.Trim(value, `"`)
 		}

@@ -30,8 +30,7 @@ func (e refusalError) Error() string { return e.text }
 
 // statusOf returns the HTTP status of a refusal, or 0.
 func statusOf(err error) int {
-	var refusal refusalError
-	if errors.As(err, &refusal) {
+	if refusal, ok := errors.AsType[refusalError](err); ok {
 		return refusal.status
 	}
 	return 0

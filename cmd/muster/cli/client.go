@@ -372,8 +372,7 @@ func (cl *client) unreachable(err error) *failure {
 
 // rootCause strips the method and URL that net/http prepends to an error.
 func rootCause(err error) error {
-	var u *url.Error
-	if errors.As(err, &u) {
+	if u, ok := errors.AsType[*url.Error](err); ok {
 		return u.Err
 	}
 	return err

@@ -58,8 +58,7 @@ func unknownOutcome(id string, cause error) error {
 		Text: fmt.Sprintf("unknown outcome: the change may have been applied (%v)", cause),
 		Next: fmt.Sprintf("repeat the command with --request-id %s within ten minutes: the change is applied only once, and the response shows its outcome", id),
 	}
-	var last *failure
-	if errors.As(cause, &last) {
+	if last, ok := errors.AsType[*failure](cause); ok {
 		f.Node, f.Since = last.Node, last.Since
 	}
 	return f

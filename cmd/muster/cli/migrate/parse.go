@@ -15,8 +15,7 @@ import (
 // tenants are routed. Errors include the line number. It uses a YAML decoder, which detects both
 // unknown and duplicate fields.
 func Parse(raw []byte) ([]Hashring, error) {
-	var syntax *json.SyntaxError
-	if errors.As(json.Unmarshal(raw, new(any)), &syntax) {
+	if syntax, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(raw, new(any))); ok {
 		return nil, usertext.Explain(raw, fmt.Errorf("line %d: %w", 1+bytes.Count(raw[:syntax.Offset], []byte("\n")), syntax))
 	}
 	dec := yaml.NewDecoder(bytes.NewReader(usertext.FromJSON(raw)))
