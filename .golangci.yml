@@ -74,6 +74,8 @@ linters:
     rules:
       - path: _test\.go|^ship/shiptest/
         linters: [gosec, noctx, unparam, errcheck, bodyclose]
+      - path: ^ingest/ # S2 is the format in which members send each other samples
+        text: "s2.Encode is deprecated"
       - path: ^scripts/testreport/ # its arguments are the command to run and the directory to write
         text: G70[23]
 formatters:

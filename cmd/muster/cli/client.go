@@ -132,7 +132,7 @@ func trustTokenCA(conf *tls.Config, text string) error {
 		return fmt.Errorf("parse the token: %w", err)
 	}
 	conf.NextProtos = []string{"http/1.1", tlsconfig.ClusterCAProtocol}
-	conf.InsecureSkipVerify = true // the VerifyConnection callback verifies the certificate chain against the CA pinned by the token instead
+	conf.InsecureSkipVerify = true //nolint:gosec // VerifyConnection checks the certificates against the CA that the token pins instead
 	conf.VerifyConnection = func(cs tls.ConnectionState) error {
 		for _, cert := range cs.PeerCertificates {
 			if cert.IsCA && pki.FingerprintOf(cert) == token.CA {

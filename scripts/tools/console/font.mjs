@@ -9,5 +9,5 @@ const characters = Array.from({ length: 0x10000 }, (_, code) => String.fromCharC
 process.stdout.write(await subsetFont(font, characters, {
   targetFormat: 'woff2',
   variationAxes: { wght: { min: 400, max: 700 } },
-  keepFeatures: ['calt', 'ccmp', 'cv11', 'kern', 'locl', 'mark', 'mkmk', 'ss03', 'tnum'],
+  keepFeatures: ['ccmp', 'cv11', 'kern', 'locl', 'mark', 'mkmk', 'ss03', 'tnum'],
 }))
