@@ -154,7 +154,7 @@ func (s *anyStore) eachProvider(t *testing.T, f func(t *testing.T, kind objstore
 		objstore.COS:       "{bucket: b, app_id: a, region: r, endpoint: '" + s.URL + "', secret_key: k, secret_id: i}",
 		objstore.ALIYUNOSS: "{bucket: bbb, endpoint: '" + s.URL + "', access_key_id: k, access_key_secret: s}",
 		objstore.OBS:       "{bucket: b, endpoint: '" + s.URL + "', access_key: k, secret_key: s}",
-		objstore.BOS:       "{bucket: b, endpoint: '" + s.URL + "', access_key: k, secret_key: s}",
+		objstore.BOS:       "{bucket: bbb, endpoint: '" + s.URL + "', access_key: k, secret_key: s}",
 	} {
 		t.Run(string(kind), func(t *testing.T) {
 			if _, known := providerOf(string(kind)); !known && kind == objstore.GCS {
