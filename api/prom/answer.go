@@ -26,6 +26,15 @@ type response struct {
 	checked         func(completeness) // called if no further attempt follows; may be nil
 }
 
+// accept tells the response that no further attempt follows.
+func (a *response) accept(v completeness) {
+	if a.checked != nil {
+		a.checked(v)
+		a.checked = nil // it refers to memory that is not charged
+	}
+	a.account.Trim()
+}
+
 func (a *response) close() {
 	if a.release != nil {
 		a.release()

@@ -82,5 +82,5 @@ func (e localMemoryError) Unwrap() error {
 	if budget.IsBusyStatus(e.status) {
 		return budget.ErrBusy
 	}
-	return budget.ErrMemory
+	return budget.MemoryErrorOf(e.status)
 }

@@ -38,7 +38,7 @@
 //
 // A query reserves memory from tsdb/budget before using it: cost.go charges for the series that it
 // reads, and package estimate for their evaluation. The bytes of chunks stay out of the heap.
-// While other queries hold the memory, a query waits and runs again (run.go). A query with too many
+// While other queries hold the memory, a query waits and runs again; strategy.go has all reasons for another attempt. A query with too many
 // series fails before it reads chunks (precheck.go). If it is an instant aggregation, it runs again and
 // keeps only the labels and samples that it needs (reducer.go). A range query continues in shorter
 // pieces (rangequery.go).

@@ -84,7 +84,7 @@ func (e *evaluation) respond(ctx context.Context, prepare prepareFunc) (*respons
 func (e *evaluation) exec(ctx context.Context, prepare prepareFunc) (promql.Query, *promql.Result, error) {
 	patterns := e.patterns // the meter adds the same patterns in each call
 	m := estimate.NewMeter(ctx, e.query, &patterns, e.state.QuerySettings().Samples)
-	m.Reduce = e.reduce
+	m.Reduce = e.strategy.reduce
 	e.summaries.enabled = e.maySummarise()
 	engine := e.api.engines.withMaxSamples(int(e.api.limits().Samples))
 	pq, err := prepare(engine, m, promql.NewPrometheusQueryOpts(e.stats == "all", e.lookback, nil), e.text)
@@ -95,7 +95,7 @@ func (e *evaluation) exec(ctx context.Context, prepare prepareFunc) (promql.Quer
 		pq.Close()
 		return nil, nil, err
 	}
-	e.canReduce = !e.reduce && m.CanReduce()
+	e.canReduce = !e.strategy.reduce && m.CanReduce()
 	if e.canReduce {
 		e.account.SetFallback(true)
 	}
@@ -110,7 +110,7 @@ func (e *evaluation) exec(ctx context.Context, prepare prepareFunc) (promql.Quer
 // maySummarise reports whether range functions may be computed from summaries. The statistics count the samples that
 // the engine reads, and the fallbacks for large queries have no memory to spare.
 func (e *evaluation) maySummarise() bool {
-	isLarge := e.reduce || e.withoutSummaries || e.pieceLength.limit > 0
+	isLarge := e.strategy.reduce || e.strategy.withoutSummaries || e.pieceLength.limit > 0
 	return state.CachesResults(e.state) && e.stats == "" && !e.scope.all && !isLarge
 }
 

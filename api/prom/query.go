@@ -29,23 +29,22 @@ import (
 // decisions on one snapshot of the control state, and records which members responded. It implements
 // storage.Queryable for that attempt only.
 type query struct {
-	api   *API
-	scope scope
-	state *state.State
+	api      *API
+	scope    scope
+	strategy strategy
+	state    *state.State
 
-	running          sync.WaitGroup
-	account          *budget.Account // tracks the memory that this query uses
-	patterns         budget.Patterns // the query's regular expressions, whose memory is charged to its account
-	stepBytes        int64           // estimated memory of the evaluation, if it has several steps
-	reduce           bool            // whether aggregations get reduced series; see reducer
-	canReduce        bool            // whether another attempt with reduce would need less memory
-	withoutSummaries bool            // whether an attempt with summaries did not fit into memory
-	selected         atomic.Int64    // number of series that the selectors have matched so far
-	votes            dedup.Votes
-	bucket           bucketReads
-	summaries        summaryWork
+	running   sync.WaitGroup
+	account   *budget.Account // tracks the memory that this query uses
+	patterns  budget.Patterns // the query's regular expressions, whose memory is charged to its account
+	stepBytes int64           // estimated memory of the evaluation, if it has several steps
+	canReduce bool            // whether another attempt with strategy.reduce would need less memory
+	selected  atomic.Int64    // number of series that the selectors have matched so far
+	votes     dedup.Votes
+	bucket    bucketReads
+	summaries summaryWork
 
-	pieceLength *pieceLength
+	pieceLength pieceLength
 	// stamped has the periods whose stamps the query fetches. Every read asks all members of these periods.
 	stamped []ring.Period
 
@@ -59,10 +58,19 @@ type query struct {
 	readTenants   bool   // whether the query looked up tenants, which makes its result depend on the control state
 }
 
-func (a *API) newQuery(s scope, account *budget.Account) *query {
+func (a *API) newQuery(s scope, plan strategy, account *budget.Account) *query {
 	return &query{
-		api: a, scope: s, state: a.cfg.State(), failedMembers: map[string]error{}, oldest: coverage.FarTime,
+		api: a, scope: s, strategy: plan, state: a.cfg.State(), failedMembers: map[string]error{}, oldest: coverage.FarTime,
 		account: account, patterns: budget.Patterns{Account: account},
+		votes: dedup.Votes{Mode: plan.votes}, pieceLength: pieceLength{limit: plan.pieceLimit},
+	}
+}
+
+// outcome returns the outcome of the attempt, whose handler has returned err.
+func (q *query) outcome(err error) outcome {
+	return outcome{
+		err: err, pieces: q.pieceLength,
+		usedSummaries: q.summaries.used, canReduce: q.canReduce, stepMatters: q.stepBytes > q.account.Charged()/4,
 	}
 }
 

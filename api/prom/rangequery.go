@@ -18,7 +18,7 @@ import (
 // readCost is the memory in bytes that the completeness check keeps for one member's response.
 const readCost = 512
 
-// pieceLength adapts the number of steps that are evaluated at once. All attempts of a request share it.
+// pieceLength adapts the number of steps that are evaluated at once.
 type pieceLength struct {
 	limit   int // 0 until a piece has not fitted
 	running int // length of the piece that is running or has failed, or 0 if it must not be halved
@@ -108,14 +108,14 @@ func (e *rangeEvaluation) respond(ctx context.Context, header http.Header) (*res
 		e.api.results.Delete(cached.key, cached.entry)
 		cached = nil
 		rollBack()
-		*e.pieceLength = pieceLength{}
+		e.pieceLength = pieceLength{}
 		err = e.assemble(ctx, nil)
 	}
 	if err != nil {
 		e.stepBytes += e.joined.Size().Bytes
 		return nil, err
 	}
-	*e.pieceLength = pieceLength{} // the last piece may be much too short for the start of another attempt
+	e.pieceLength = pieceLength{} // the last piece may be much too short for the start of another attempt
 	matrix := e.whole
 	if e.release == nil {
 		matrix = e.joined.Finish()

@@ -28,7 +28,7 @@ type RuleReads struct{ API *API }
 func (r RuleReads) Instant(ctx context.Context, tenant, text string, at time.Time, unwritten ruler.Unwritten) (promql.Vector, string, error) {
 	evaluate := func(a *API, ctx context.Context, q *query, req *http.Request) (*response, error) {
 		return a.evaluate(ctx, q, req, func(engine promql.QueryEngine, from storage.Queryable, opts promql.QueryOpts, text string) (promql.Query, error) {
-			return engine.NewInstantQuery(ctx, unwritten.AddTo(from, q.reduce), opts, text, at)
+			return engine.NewInstantQuery(ctx, unwritten.AddTo(from, q.strategy.reduce), opts, text, at)
 		})
 	}
 	for retried := false; ; retried = true {

@@ -53,7 +53,7 @@ func (a *API) listRules(ctx context.Context, q *query, filter rules.Filter) (rul
 		err = badParam("group_next_token", err)
 	case exceedsMemory(err):
 		const advice = "use /api/v1/rules with exclude_alerts, group_limit or rule_group[]"
-		err = tooLarge(errors.New(strings.Replace(err.Error(), budget.Advice, advice, 1)))
+		err = tooLarge(errors.New(budget.Advise(err, advice).Error()))
 	}
 	return found, err
 }

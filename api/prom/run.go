@@ -6,12 +6,10 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/tsdb/budget"
-	"github.com/muster-metrics/muster/tsdb/dedup"
 )
 
 // execution holds the state that all attempts to answer one request share.
@@ -22,55 +20,51 @@ type execution struct {
 	request  *http.Request
 	listed   *runningQuery // entry in the list of running queries; may be nil
 	leave    func()        // frees the execution's place at the concurrency gate; nil while it has none
-	// stepMatters is true if a larger step would have saved much of the last failed attempt's memory.
-	stepMatters bool
-	// reduce is query.reduce for the next attempt, and canReduce is query.canReduce of the last failed attempt.
-	reduce, canReduce bool
-	// withoutSummaries is query.withoutSummaries for the next attempt, and usedSummaries describes the last failed attempt.
-	withoutSummaries, usedSummaries bool
-	pieceLength                     pieceLength
 }
 
-// Range of the backoff before a query asks a member again that had no memory for it.
-const minMemberBackoff, maxMemberBackoff = 50 * time.Millisecond, 2 * time.Second
-
-// run computes the response and checks whether it is complete. It runs the query again if it needs a slow member, if other
-// reads kept a member from responding, if slots or tenants moved in the meantime, or if replicas have
-// conflicting values for a timestamp. The last argument is the query's entry in the list of running
-// queries, and may be nil.
+// run computes the response and checks whether it is complete, in as many attempts as strategy.next asks for. The last
+// argument is the query's entry in the list of running queries, and may be nil.
 func (a *API) run(ctx context.Context, s scope, e endpoint, r *http.Request, listed *runningQuery) (*response, completeness, error) {
 	x := &execution{api: a, scope: s, endpoint: e, request: r, listed: listed}
 	defer x.leaveGate()
-	awaited := a.cfg.Awaited
-	for retried, mode, backoff := false, dedup.DetectDisputes, minMemberBackoff; ; {
-		out, v, err := x.runWithMemory(read.SkipSlow(ctx, awaited), mode)
-		switch {
-		case err != nil && mode == dedup.CountVotes && ctx.Err() == nil: // the rerun that resolves conflicting values by majority reads more data, and may have exceeded a limit
-			mode = dedup.SkipVotes
-			continue
-		case err != nil:
-			return out, v, err
-		case v.memberSkipped && (v.isUncertain() || v.disputed):
-			awaited = nil
-		case v.memberBusy && v.isUncertain() && hasTime(ctx, 2*backoff):
-			out.close()
-			x.pause(ctx, backoff)
-			backoff = min(2*backoff, maxMemberBackoff)
-			continue
-		case v.outdated && !retried:
-			retried = true
-		case v.disputed && mode == dedup.DetectDisputes:
-			mode = dedup.CountVotes
-		default:
-			if out.checked != nil {
-				out.checked(v)
-				out.checked = nil // it refers to memory that is not charged
+	var plan strategy
+	account := a.cfg.Memory.OpenQuery(s.tenant)
+	for {
+		out, o := x.attempt(ctx, plan, account)
+		next, action := plan.next(o.at(ctx))
+		if action == retryWithReserve {
+			if account, o.err = x.awaitMemory(ctx, account); o.err == nil {
+				plan = next
+				continue
 			}
-			out.account.Trim()
-			return out, v, nil
+			next, action = plan.next(o.at(ctx))
 		}
-		out.close()
+		if action == finish && o.err == nil {
+			out.accept(o.completeness)
+			return out, o.completeness, nil
+		}
+		if out != nil {
+			out.close()
+		}
+		account.Close()
+		if action == finish {
+			return nil, completeness{}, o.errorWithAdvice()
+		}
+		if action == retryAfterPause {
+			x.pause(ctx, next.backoff)
+		}
+		plan = next
+		account = a.cfg.Memory.OpenQuery(s.tenant)
 	}
+}
+
+// at returns the outcome with the present state of the request's context.
+func (o outcome) at(ctx context.Context) outcome {
+	o.ended = ctx.Err() != nil
+	if deadline, ok := ctx.Deadline(); ok {
+		o.timeLeft = time.Until(deadline)
+	}
+	return o
 }
 
 // isUncertain reports whether the response of another member could improve the result.
@@ -80,43 +74,8 @@ func (v completeness) isUncertain() bool {
 
 func isSkipped(err error) bool { return errors.Is(err, read.ErrSkipped) }
 
-// runWithMemory computes the response. While other reads leave too little memory, it discards the
-// attempt, waits for a reservation, and starts again. Memory is charged before the evaluation, so
-// usually only the selection of series is repeated. An instant aggregation that does not fit even alone
-// runs again with reduced series, which costs more because every replica sends all of its chunks.
-func (x *execution) runWithMemory(ctx context.Context, mode dedup.VoteMode) (*response, completeness, error) {
-	memory := x.api.cfg.Memory
-	for account := memory.OpenQuery(x.scope.tenant); ; {
-		out, v, err := x.runOnce(ctx, account, mode)
-		if err == nil {
-			return out, v, nil
-		}
-		if errors.Is(err, budget.ErrMemory) && x.usedSummaries {
-			x.withoutSummaries = true
-			account.Close()
-			account = memory.OpenQuery(x.scope.tenant)
-			continue
-		}
-		account, err = x.awaitMemory(ctx, account, err)
-		switch {
-		case exceedsMemory(err) && x.canReduce:
-			x.reduce = true
-			account = memory.OpenQuery(x.scope.tenant)
-		case x.pieceLength.halve(err): // the wait for memory has shown that the piece cannot fit
-			account = memory.OpenQuery(x.scope.tenant)
-		case err != nil:
-			return nil, v, x.withAdvice(err)
-		}
-	}
-}
-
-// awaitMemory closes the account of a failed attempt. If other reads caused the failure, it waits for
-// a new account with a reservation. Otherwise it returns the failure.
-func (x *execution) awaitMemory(ctx context.Context, failed *budget.Account, failure error) (*budget.Account, error) {
-	if !errors.Is(failure, budget.ErrBusy) || ctx.Err() != nil {
-		failed.Close()
-		return nil, failure
-	}
+// awaitMemory closes the account of a failed attempt, and waits for a new account with a reservation.
+func (x *execution) awaitMemory(ctx context.Context, failed *budget.Account) (*budget.Account, error) {
 	x.leaveGate()
 	x.listed.setAdmitted(false)
 	account, err := x.api.cfg.Memory.Wait(ctx, failed)
@@ -133,65 +92,64 @@ func exceedsMemory(err error) bool {
 
 const cardinalityAdvice = "; to find the largest metrics and labels, use the cardinality report: /api/v1/status/tsdb or `muster tenant usage`"
 
-// withAdvice adds the cardinality report to a memory error, and the reason why a range query has not run in pieces. It
-// removes the advice to use a larger step, unless the step matters.
-func (x *execution) withAdvice(err error) error {
-	if !exceedsSize(err) {
-		return err
+// errorWithAdvice adds the cardinality report to a memory error, and the reason why a range query has not run in pieces.
+// It advises a larger step only if the step matters.
+func (o outcome) errorWithAdvice() error {
+	if !exceedsSize(o.err) {
+		return o.err
 	}
-	text := apiErrorOf(err).Error()
+	var err error = apiErrorOf(o.err)
+	if !o.stepMatters {
+		err = budget.Advise(err, "ask for a shorter range or fewer series")
+	}
+	text := err.Error()
 	if exceedsMemory(err) {
 		text += cardinalityAdvice
-		if !x.stepMatters {
-			text = strings.Replace(text, budget.Advice, "ask for a shorter range or fewer series", 1)
-		}
 	}
-	if obstacle := x.pieceLength.obstacle; obstacle != "" {
+	if obstacle := o.pieces.obstacle; obstacle != "" {
 		text += "; the query cannot run in shorter pieces because of " + obstacle
 	}
 	return tooLarge(errors.New(text))
 }
 
-// runOnce computes the response once. It concurrently requests the control state revision against
+// attempt computes the response once. It concurrently requests the control state revision against
 // which the result must be checked. If it succeeds, the response owns the account.
-func (x *execution) runOnce(ctx context.Context, account *budget.Account, mode dedup.VoteMode) (*response, completeness, error) {
-	if err := x.enterGate(ctx); err != nil {
-		x.usedSummaries = false
-		return nil, completeness{}, err
-	}
+func (x *execution) attempt(ctx context.Context, plan strategy, account *budget.Account) (*response, outcome) {
 	a, e := x.api, x.endpoint
+	if err := x.enterGate(ctx); err != nil {
+		return nil, outcome{err: err, pieces: pieceLength{limit: plan.pieceLimit}}
+	}
+	awaited := a.cfg.Awaited
+	if plan.awaitsSlow {
+		awaited = nil
+	}
+	ctx = read.SkipSlow(ctx, awaited)
 	readCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var read <-chan readPointResult
+	var point <-chan readPointResult
 	if x.scope.forRule {
-		read = new(readPoint).request(readCtx)
+		point = new(readPoint).request(readCtx)
 	} else if !e.local {
-		read = a.readPoint.request(readCtx)
+		point = a.readPoint.request(readCtx)
 	}
-	q := a.newQuery(x.scope, account)
-	q.votes.Mode = mode
-	q.reduce = x.reduce
-	q.withoutSummaries = x.withoutSummaries
-	q.pieceLength = &x.pieceLength
+	q := a.newQuery(x.scope, plan, account)
 	x.listed.setAccount(account)
 	out, err := e.handler(a, ctx, q, x.request)
 	x.listed.noteSeries(q.selected.Load())
+	o := q.outcome(err)
 	if err != nil {
-		x.stepMatters = q.stepBytes > account.Charged()/4
-		x.canReduce = q.canReduce
-		x.usedSummaries = q.summaries.used
 		cancel()
-		if read != nil {
-			<-read
+		if point != nil {
+			<-point
 		}
-		return nil, completeness{}, err
+		return nil, o
 	}
 	out.account = account
-	if e.local {
-		return out, completeness{}, nil
+	if !e.local {
+		a.addRetentionInfo(q, out)
+		o.completeness = q.checkComplete(ctx, <-point)
 	}
-	a.addRetentionInfo(q, out)
-	return out, q.checkComplete(ctx, <-read), nil
+	return out, o
 }
 
 // enterGate waits until the concurrency limit lets the query run, unless it is already running.
@@ -224,10 +182,4 @@ func (x *execution) pause(ctx context.Context, backoff time.Duration) {
 	case <-timer.C:
 	case <-ctx.Done():
 	}
-}
-
-// hasTime reports whether the context's deadline is more than d away.
-func hasTime(ctx context.Context, d time.Duration) bool {
-	deadline, ok := ctx.Deadline()
-	return ok && time.Until(deadline) > d
 }

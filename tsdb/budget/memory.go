@@ -161,7 +161,7 @@ func (m *Memory) check(a *Account, size int64) error {
 	}
 	if m.overtakes(a, size) || !m.fitsTenant(a, size) || !m.fitsNode(a, size) {
 		return fmt.Errorf("%w: it needs at least %d MiB, and queries use %d MiB of this node's memory budget of %d MiB: retry later, or %s",
-			ErrBusy, mebibytes(size), m.charged>>20, m.budget>>20, Advice)
+			ErrBusy, mebibytes(size), m.charged>>20, m.budget>>20, usualAdvice)
 	}
 	return nil
 }
@@ -179,18 +179,14 @@ func (m *Memory) overtakes(a *Account, size int64) bool {
 	}
 }
 
-// Advice is the part of a memory error that suggests how to make the request smaller.
-const Advice = "ask for a shorter range, a larger step or fewer series"
-
 // checkAlone returns an error if a read of the given size would not fit even without other reads.
 func (m *Memory) checkAlone(size int64) error {
 	if size > m.MaxPerRead() {
-		return fmt.Errorf("%w: it needs at least %d MiB, and one query may use %d MiB, a quarter of this node's memory budget: %s, or give the node a larger --memory-budget",
-			ErrMemory, mebibytes(size), m.MaxPerRead()>>20, Advice)
+		return tooLargef("it needs at least %d MiB, and one query may use %d MiB, a quarter of this node's memory budget", mebibytes(size), m.MaxPerRead()>>20)
 	}
 	if base, ok := m.base.lastMeasured(); ok && size > max(m.room(largeReads, base), smallRead) {
-		return fmt.Errorf("%w: it needs at least %d MiB, but the node's series and writes use %d MiB of its budget of %d MiB, which leaves %d MiB for queries: %s, or give the node a larger --memory-budget",
-			ErrMemory, mebibytes(size), base>>20, m.budget>>20, m.room(largeReads, base)>>20, Advice)
+		return tooLargef("it needs at least %d MiB, but the node's series and writes use %d MiB of its budget of %d MiB, which leaves %d MiB for queries",
+			mebibytes(size), base>>20, m.budget>>20, m.room(largeReads, base)>>20)
 	}
 	return nil
 }

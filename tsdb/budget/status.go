@@ -17,6 +17,9 @@ func StatusError(ctx context.Context, act string, err error) error {
 	if ctx.Err() != nil {
 		return status.FromContextError(ctx.Err()).Err()
 	}
+	if own, ok := errors.AsType[memoryStatusError](err); ok {
+		return own
+	}
 	if s, ok := status.FromError(err); ok {
 		return s.Err()
 	}
@@ -32,7 +35,24 @@ func memoryStatus(err error) error {
 	if errors.Is(err, ErrBusy) {
 		s, _ = s.WithDetails(&errdetails.RetryInfo{}) // encoding an empty message cannot fail
 	}
-	return s.Err()
+	return memoryStatusError{status: s, cause: err}
+}
+
+// memoryStatusError is a gRPC error that keeps its cause for a caller in the same process.
+type memoryStatusError struct {
+	status *status.Status
+	cause  error
+}
+
+func (e memoryStatusError) Error() string              { return e.status.Err().Error() }
+func (e memoryStatusError) GRPCStatus() *status.Status { return e.status }
+
+// MemoryErrorOf returns the ErrMemory behind a ResourceExhausted error. Only an error of this process has details.
+func MemoryErrorOf(err error) error {
+	if own, ok := errors.AsType[memoryStatusError](err); ok && errors.Is(own.cause, ErrMemory) {
+		return own.cause
+	}
+	return ErrMemory
 }
 
 // IsBusyStatus reports whether a gRPC error means that the read failed with ErrBusy.
