@@ -2,6 +2,8 @@ package ingest
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"math"
 	"net/http"
 	"sync"
@@ -104,7 +106,7 @@ func (i *Ingester) decodeBatch(r *http.Request, tenant string, v *view.View, t v
 	q.Bytes = len(body.B)
 	if m.text != nil {
 		m.text.Now = i.arrivals.next(v.Now(i.cfg.Now()))
-		if m.compression == admit.Unnamed { // curl sends a compressed file without a Content-Encoding
+		if m.compression == admit.Unnamed {
 			m.compression = admit.DetectCompression(body.B)
 		}
 	} else if !v.SourceLabels {
@@ -125,8 +127,8 @@ func (i *Ingester) decodeBatch(r *http.Request, tenant string, v *view.View, t v
 		}
 		return m.protocol.walk(plain.B, lim, b)
 	})
-	if err != nil && m.text == nil {
-		return nil, admit.NotDecoded(plain.B, m.otlp != nil && m.otlp.json(), err)
+	if errors.Is(err, wire.ErrFraming) && m.text == nil {
+		return nil, fmt.Errorf("%w; check Content-Type and Content-Encoding: the decoded body begins with %.20q", err, plain.B)
 	}
 	if err != nil {
 		return nil, err

@@ -77,7 +77,7 @@ func TestARefusedTextRequestStoresNothingAndFreesItsMemory(t *testing.T) {
 		{body: good, header: "Content-Type", value: "multipart/form-data; boundary=x", status: 415, text: "instead of -F"},
 		{body: good, header: "Content-Type", value: "application/x-protobuf", status: 415, text: "/api/v1/receive"},
 		{body: good, header: "Content-Encoding", value: "br", status: 415, text: "want gzip, zstd or none"},
-		{body: good, header: "Content-Encoding", value: "gzip", status: 400, text: "want gzip, found text"},
+		{body: good, header: "Content-Encoding", value: "gzip", status: 400, text: "want gzip, but"},
 		{query: "extra_label=job", body: good, status: 400, text: "want NAME=VALUE"},
 		{query: "extra_label==a", body: good, status: 400, text: "want NAME=VALUE"},
 		{query: "extra_label=a=%ff", body: good, status: 400, text: "in UTF-8"},

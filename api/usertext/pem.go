@@ -1,12 +1,17 @@
 package usertext
 
 import (
+	"bytes"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
 	"strings"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // ReadPEM reads a file with certificates or a key and returns its blocks as normalized PEM. It
@@ -54,30 +59,29 @@ func CAs(raw []byte) ([]byte, error) {
 
 var errNoPEM = errors.New("contains no certificate or key: want PEM, which begins with -----BEGIN")
 
+// pemStart matches the first line of a block that is not commented out.
+var pemStart = regexp.MustCompile(`(?m)^[^#\n]*-----BEGIN `)
+
 func plainPEM(raw []byte) (out []byte, err error) {
-	if text, err := Decode(raw); err == nil { // ignore decoding errors: comments between PEM blocks may use any encoding
-		raw = text
+	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), raw) // comments between the blocks need not be UTF-8
+	if err != nil {
+		return nil, fmt.Errorf("is damaged: %w", err)
 	}
-	const begin = "-----BEGIN "
-	// Concatenated files may have byte-order marks in the middle, or no line break between them.
-	parts := strings.Split(strings.ReplaceAll(string(raw), "\ufeff", ""), begin)
-	for i, text := range parts[1:] {
-		line := parts[i][strings.LastIndexByte(parts[i], '\n')+1:]
-		if strings.HasPrefix(strings.TrimSpace(line), "#") { // skip PEM blocks that are commented out
-			continue
-		}
-		block, _ := pem.Decode([]byte(begin + text))
-		if block == nil {
-			return nil, fmt.Errorf("is damaged: PEM block %d is incomplete", i+1)
-		}
+	text = bytes.ReplaceAll(text, []byte("\ufeff"), nil) // joined files have further marks
+	blocks := 0
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		blocks++
 		if block.Type == "CERTIFICATE" {
 			// Tolerate negative serial numbers: Go ignores such certificates, but public CA bundles
 			// contain some.
 			if _, err := x509.ParseCertificate(block.Bytes); err != nil && !strings.Contains(err.Error(), "negative serial") {
-				return nil, fmt.Errorf("is damaged: PEM block %d: %w", i+1, err)
+				return nil, fmt.Errorf("is damaged: PEM block %d: %w", blocks, err)
 			}
 		}
 		out = append(out, pem.EncodeToMemory(block)...)
+	}
+	if begun := len(pemStart.FindAll(text, -1)); blocks < begun {
+		return nil, fmt.Errorf("is damaged: %d of %d PEM blocks are incomplete, or do not start at the beginning of a line", begun-blocks, begun)
 	}
 	if out == nil {
 		return nil, errNoPEM

@@ -29,27 +29,16 @@ func ReadFile(name string) ([]byte, error) {
 
 // Decode converts text to UTF-8 and removes its byte-order mark.
 func Decode(raw []byte) ([]byte, error) {
-	text := raw
-	if hasBOM(raw) {
-		var err error
-		if text, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), raw); err != nil {
-			return nil, err
+	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), raw)
+	if err != nil {
+		return nil, err
+	}
+	number := 0
+	for line := range bytes.Lines(text) {
+		number++
+		if !utf8.Valid(line) {
+			return nil, fmt.Errorf("line %d is not UTF-8: save it as UTF-8", number)
 		}
 	}
-	if utf8.Valid(text) {
-		return text, nil
-	}
-	line := 1
-	for rest := text; ; line++ {
-		one, after, _ := bytes.Cut(rest, []byte("\n"))
-		if !utf8.Valid(one) {
-			return nil, fmt.Errorf("line %d is not UTF-8: save it as UTF-8", line)
-		}
-		rest = after
-	}
-}
-
-// hasBOM reports whether raw starts with a UTF-8 or UTF-16 byte-order mark.
-func hasBOM(raw []byte) bool {
-	return bytes.HasPrefix(raw, []byte("\xef\xbb\xbf")) || bytes.HasPrefix(raw, []byte("\xff\xfe")) || bytes.HasPrefix(raw, []byte("\xfe\xff"))
+	return text, nil
 }

@@ -12,7 +12,6 @@ import (
 
 	"github.com/muster-metrics/muster/ingest/gate"
 	"github.com/muster-metrics/muster/ingest/pool"
-	"github.com/muster-metrics/muster/ingest/wire"
 )
 
 // Error refuses a request with an HTTP status before anything is stored.
@@ -135,7 +134,7 @@ func (p *admittedReader) Read(b []byte) (int, error) {
 func (a *Admission) Decode(ctx context.Context, tenant string, c Compression, frames func(int64) int64, body *pool.Buffer) (*pool.Buffer, *gate.Reservation, error) {
 	c, room, most, err := decodedSize(c, body.B, a.cfg.MaxDecodedBytes)
 	if err != nil {
-		return nil, nil, notDecompressed(c, body.B, err)
+		return nil, nil, err
 	}
 	for {
 		memory, err := a.Decoded.Reserve(ctx, tenant, room+frames(room))
@@ -151,7 +150,7 @@ func (a *Admission) Decode(ctx context.Context, tenant string, c Compression, fr
 		case errors.Is(err, gate.ErrOverloaded):
 			return nil, nil, err
 		case !errors.Is(err, errLongerThanStated):
-			return nil, nil, notDecompressed(c, body.B, fmt.Errorf("%w: %w", wire.ErrFraming, err))
+			return nil, nil, malformed(c, body.B)
 		case room >= most:
 			return nil, nil, TooLarge("decoded body", most)
 		}

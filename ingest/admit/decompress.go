@@ -35,6 +35,25 @@ var Compressions = map[string]Compression{
 	"": Unnamed, "identity": Identity, "snappy": SnappyBlock, "gzip": Gzipped, "zstd": Zstandard,
 }
 
+// DetectCompression returns Gzipped or Zstandard if a body starts with that format's magic bytes, and otherwise
+// Identity. It is for text, because curl sends a compressed file without a Content-Encoding.
+func DetectCompression(body []byte) Compression {
+	switch {
+	case bytes.HasPrefix(body, []byte("\x1f\x8b")):
+		return Gzipped
+	case bytes.HasPrefix(body, []byte("\x28\xb5\x2f\xfd")):
+		return Zstandard
+	}
+	return Identity
+}
+
+var encodingNames = map[Compression]string{SnappyBlock: "snappy's block format", Gzipped: "gzip", Zstandard: "zstd"}
+
+// malformed returns the error for a body that cannot be decompressed.
+func malformed(c Compression, body []byte) error {
+	return fmt.Errorf("%w: want %s, but the body is damaged or has another format; it begins with %.20q", wire.ErrFraming, encodingNames[c], body)
+}
+
 const (
 	// snappyRatio is the maximum compression ratio of snappy: a 64-byte copy is encoded in three
 	// bytes.
@@ -87,11 +106,11 @@ func decodedSize(c Compression, body []byte, limit int64) (_ Compression, room, 
 	}
 	switch {
 	case err != nil:
-		return c, 0, 0, fmt.Errorf("%w: %w", wire.ErrFraming, err)
+		return c, 0, 0, malformed(c, body)
 	case room > limit:
 		return c, 0, 0, TooLarge("decoded body", limit)
 	case c == SnappyBlock && room > n*snappyRatio+smallBody, c == Zstandard && room > most:
-		return c, 0, 0, fmt.Errorf("%w: %d compressed bytes cannot expand to the declared size of %d bytes", wire.ErrFraming, n, room)
+		return c, 0, 0, malformed(c, body)
 	}
 	return c, min(room, most), most, nil
 }

@@ -12,18 +12,12 @@ import (
 
 const newlineAdvice = "the body has no newline: curl's -d removes newlines, so send a file with --data-binary"
 
-// checkBody returns an error for a body that is wrong as a whole, or that would otherwise succeed
-// without storing the samples that its sender meant to write.
+// checkBody returns an error for a body that would succeed without storing the samples that its sender meant to write.
 func checkBody(body []byte) error {
-	if bytes.HasPrefix(body, []byte("\xff\xfe")) || bytes.HasPrefix(body, []byte("\xfe\xff")) {
-		return errors.New("found UTF-16; save the file as UTF-8")
-	}
 	text := bytes.TrimSpace(bytes.TrimPrefix(body, []byte(byteOrderMark)))
 	switch {
 	case len(text) == 0:
 		return errors.New("the body is empty; check the file or the command that produces it")
-	case text[0] == '<':
-		return fmt.Errorf("found HTML or XML instead of metrics: %.60q", text)
 	case text[0] == '#' && string(text) != eofLine && bytes.IndexByte(body, '\n') < 0:
 		return errors.New("line 1 is a comment, and " + newlineAdvice)
 	case text[0] == '#' && isFlattened(text):

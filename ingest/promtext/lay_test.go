@@ -130,7 +130,7 @@ func TestErrorsNameTheLineAndTheCause(t *testing.T) {
 		{"\xff\xfea\x00", "UTF-16"},
 		{"a\x00 \x001\x00", "UTF-16"},
 		{"", "the body is empty"},
-		{"\n<!DOCTYPE html>\n", "found HTML"},
+		{"\n<!DOCTYPE html>\n", `line 2, read as Prometheus' text format: expected a valid start token, got "<"`},
 		{strings.Repeat("a", 10_000) + "\n", "line 1, "},
 	} {
 		err := Lay([]byte(c.body), Options{}, wire.Limits{}, &wire.Batch{})

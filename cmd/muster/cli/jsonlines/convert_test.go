@@ -190,11 +190,11 @@ func badInputs(t testing.TB) map[string]string {
 		packed[:len(packed)-4]:                "line 3: the gzip data is cut off",
 		packed[:5]:                            "line 1: the gzip data is cut off",
 		packed[:len(packed)-1] + "\x01":       "invalid checksum",
-		"{\n  \"metric\": {\n":                "line 1: the JSON is indented",
-		"[" + oneLine:                         "line 1: it is a JSON array",
-		"<html><title>502 Bad Gateway":        `502 Bad Gateway" is not a JSON object`,
-		"__name__,__value__,__timestamp__\n":  "perhaps CSV",
-		"\x00\x00\x00\x00\x03\x45":            "the native export",
+		"{\n  \"metric\": {\n":                "with one series on each line",
+		"[" + oneLine:                         `begins with "[{`,
+		"<html><title>502 Bad Gateway":        `begins with "<html><title>502 Bad Gateway"`,
+		"__name__,__value__,__timestamp__\n":  `begins with "__name__,__value__,__timestamp__"`,
+		"\x00\x00\x00\x00\x03\x45":            "want blocks, or the JSON lines",
 		`{"status":"error","error":"denied"}`: `denied\"}" lacks the object metric`,
 		second("ü", "\xfc"):                   "are not UTF-8",
 		second(`"ü"`, "1"):                    "line 2: metric is",
@@ -231,7 +231,7 @@ func TestAnEndlessLineIsRefusedWithinTheMemoryBound(t *testing.T) {
 	runtime.ReadMemStats(&before)
 	_, err := Convert(t.Context(), io.MultiReader(strings.NewReader(oneLine+`{"values":[`), digits{}), t.TempDir(), t.Logf)
 	runtime.ReadMemStats(&after)
-	require.ErrorContains(t, err, "line 2: it is longer than 128 MiB; export with max_rows_per_line")
+	require.ErrorContains(t, err, "line 2: it is longer than 128 MiB; export JSON lines with max_rows_per_line")
 	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(2*maxLineBytes))
 }
 

@@ -3,7 +3,6 @@ package jsonlines
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"compress/gzip"
 	"errors"
 	"fmt"
@@ -20,7 +19,7 @@ const (
 	longLineBytes = 4 << 20
 )
 
-var errLongLine = fmt.Errorf("it is longer than %d MiB; export with max_rows_per_line=10000", maxLineBytes>>20)
+var errLongLine = fmt.Errorf("it is longer than %d MiB; export JSON lines with max_rows_per_line=10000", maxLineBytes>>20)
 
 // A LineError is a line that cannot be read or is not a series.
 type LineError struct {
@@ -62,7 +61,7 @@ func (r *lineReader) next() ([]byte, error) {
 		piece, err := r.from.ReadSlice('\n')
 		size := len(r.line) + len(piece)
 		if size > maxLineBytes {
-			return nil, cmp.Or(checkFormat(bytes.TrimSpace(r.line)), errLongLine)
+			return nil, errLongLine
 		}
 		if size > cap(r.line) && size > longLineBytes {
 			r.line = append(make([]byte, 0, maxLineBytes), r.line...)

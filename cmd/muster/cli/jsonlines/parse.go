@@ -14,6 +14,8 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
+
+	"github.com/muster-metrics/muster/api/usertext"
 )
 
 const (
@@ -25,7 +27,7 @@ const (
 	minSeconds, maxSeconds = 1_000_000_000, 9_999_999_999
 )
 
-const wantExport = "want blocks, or the JSON lines of VictoriaMetrics' /api/v1/export"
+const wantExport = "want blocks, or the JSON lines of VictoriaMetrics' /api/v1/export, with one series on each line"
 
 type sample struct {
 	t int64
@@ -48,21 +50,6 @@ type row struct {
 	labels labels.Labels
 	// values and timestamps hold the unread elements of two JSON arrays, separated by commas.
 	values, timestamps []byte
-}
-
-// checkFormat names the format of a line that does not begin like a series.
-func checkFormat(line []byte) error {
-	switch {
-	case string(line) == "{":
-		return errors.New("the JSON is indented; put each series on one line, for example with `jq -c`")
-	case bytes.IndexByte(line, 0) >= 0:
-		return errors.New("it is binary data, such as an archive or the native export; " + wantExport)
-	case bytes.HasPrefix(line, []byte("{")):
-		return nil
-	case bytes.HasPrefix(line, []byte("[")):
-		return errors.New("it is a JSON array; put each series on one line, for example with `jq -c '.[]'`")
-	}
-	return fmt.Errorf("%.60q is not a JSON object, but perhaps CSV or an error page; %s", line, wantExport)
 }
 
 type rowFields struct {
@@ -93,12 +80,9 @@ func (f *rowFields) readBareValues(line []byte) bool {
 }
 
 func parseRow(line []byte) (row, error) {
-	if err := checkFormat(line); err != nil {
-		return row{}, err
-	}
 	var fields rowFields
 	if err := json.Unmarshal(line, &fields); err != nil && !fields.readBareValues(line) {
-		return row{}, fmt.Errorf("it is cut off or is not valid JSON: %w", err)
+		return row{}, fmt.Errorf("it is cut off or is not a JSON object (%w), and begins with %.60q; %s", usertext.Explain(nil, err), line, wantExport)
 	}
 	values, hasValues := elements(fields.Values)
 	timestamps, hasTimestamps := elements(fields.Timestamps)

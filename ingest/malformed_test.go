@@ -16,7 +16,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-func TestAnswersNameWhatWasFoundInsteadOfSnappy(t *testing.T) {
+func TestABodyInAnotherFormatThanItDeclaresIsQuoted(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		n := single(t, nil, nil)
 		raw, err := writetest.Samples(1, now(), 1).Marshal()
@@ -28,21 +28,20 @@ func TestAnswersNameWhatWasFoundInsteadOfSnappy(t *testing.T) {
 			encoding string
 			want     string
 		}{
-			"framed":              {framed, "snappy", "want snappy's block format, found snappy's framed format"},
-			"snappy-java":         {[]byte("\x82SNAPPY\x00\x00\x00\x00\x01"), "snappy", "found the stream format of snappy-java"},
-			"empty":               {nil, "snappy", "found an empty body"},
-			"empty gzip":          {nil, "gzip", "want gzip, found an empty body"},
-			"text":                {[]byte("some_metric 3.14\n"), "snappy", `found text: "some_metric 3.14\n"`},
-			"text with a mark":    {[]byte("\ufeff{\"a\": 1}"), "snappy", "found text"},
-			"text in zstd's name": {[]byte("up 1"), "zstd", `want zstd, found text: "up 1"`},
-			"gzip":                {writetest.Gzip(t, raw), "snappy", "found gzip"},
-			"zstd":                {writetest.Zstd(t, raw), "snappy", "found zstd"},
-			"snappy in gzip":      {snappy.Encode(nil, raw), "gzip", "want gzip, found another format"},
-			"protobuf":            {raw, "snappy", "found protobuf without compression"},
-			"cut":                 {snappy.Encode(nil, raw)[:20], "snappy", "found another format or a truncated body"},
-			"JSON in snappy":      {snappy.Encode(nil, []byte(`{"streams": []}`)), "snappy", `want protobuf, found text: "{\"streams\": []}"`},
-			"text, no encoding":   {[]byte("up 1"), "", "want protobuf, found text"},
-			"gzip, no encoding":   {writetest.Gzip(t, raw), "", "want protobuf, found gzip"},
+			"framed":              {framed, "snappy", `want snappy's block format, but the body is damaged or has another format; it begins with "\xff\x06\x00\x00sNaPpY`},
+			"snappy-java":         {[]byte("\x82SNAPPY\x00\x00\x00\x00\x01"), "snappy", `begins with "\x82SNAPPY`},
+			"empty":               {nil, "snappy", `begins with ""`},
+			"empty gzip":          {nil, "gzip", "want gzip"},
+			"text":                {[]byte("some_metric 3.14\n"), "snappy", `begins with "some_metric 3.14\n"`},
+			"text in zstd's name": {[]byte("up 1"), "zstd", "want zstd"},
+			"gzip":                {writetest.Gzip(t, raw), "snappy", "want snappy's block format"},
+			"zstd":                {writetest.Zstd(t, raw), "snappy", "want snappy's block format"},
+			"snappy in gzip":      {snappy.Encode(nil, raw), "gzip", "want gzip"},
+			"protobuf":            {raw, "snappy", "want snappy's block format"},
+			"cut":                 {snappy.Encode(nil, raw)[:20], "snappy", "the body is damaged"},
+			"JSON in snappy":      {snappy.Encode(nil, []byte(`{"streams": []}`)), "snappy", `the decoded body begins with "{\"streams\": []}"`},
+			"text, no encoding":   {[]byte("up 1"), "", `begins with "up 1"`},
+			"gzip, no encoding":   {writetest.Gzip(t, raw), "", "check Content-Type and Content-Encoding"},
 		} {
 			w := n.postRaw(c.body, named(c.encoding))
 			text := w.Body.String()
@@ -51,7 +50,7 @@ func TestAnswersNameWhatWasFoundInsteadOfSnappy(t *testing.T) {
 			}
 		}
 		long := n.postRaw([]byte(strings.Repeat("é", 1000)), named("snappy")).Body.String()
-		require.Contains(t, long, "found text")
+		require.Contains(t, long, `begins with "é`)
 		require.Less(t, len(long), 200)
 	})
 }
