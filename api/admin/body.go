@@ -73,16 +73,10 @@ func bodyError(err error) error {
 	return fmt.Errorf("read the body: %w", err)
 }
 
-// jsonPath returns a field's path as the client wrote it, by removing the embedded structs, which
-// have no name in JSON.
+// jsonPath returns a field's path without the indexes of lists.
 func jsonPath(path string) string {
-	var parts []string
-	for part := range strings.SplitSeq(path, ".") {
-		if !slices.Contains([]string{"specObject", "ringObject", "querySettings", "provenance"}, part) {
-			parts = append(parts, part)
-		}
-	}
-	return strings.Join(parts, ".")
+	isIndex := func(part string) bool { return strings.Trim(part, "0123456789") == "" }
+	return strings.Join(slices.DeleteFunc(strings.Split(path, "."), isIndex), ".")
 }
 
 func fieldName(field string) string {
