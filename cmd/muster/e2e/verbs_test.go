@@ -63,7 +63,8 @@ func TestReadingCommands(t *testing.T) {
 	}
 	b.write(0, "a", samples...)
 	at := fmt.Sprint(now.Unix())
-	times := strings.NewReplacer(at, "TIME", fmt.Sprint(now.Add(-time.Minute).Unix()), "BEFORE",
+	const example = "2026-12-20T10:00:00Z" // in a message; the time of day must not be replaced in it
+	times := strings.NewReplacer(example, example, at, "TIME", fmt.Sprint(now.Add(-time.Minute).Unix()), "BEFORE",
 		now.UTC().Format(time.RFC3339), "TIME", now.Format(time.RFC3339), "TIME", now.UTC().Format(time.DateTime), "TIME", now.Format("15:04:05"), "TIME")
 	var text strings.Builder
 	for _, line := range []string{
