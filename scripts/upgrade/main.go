@@ -23,11 +23,17 @@ func main() {
 	binary := flag.String("muster", "build/muster", "path to the new muster binary")
 	sizes := flag.String("nodes", "3,5", "cluster sizes, separated by commas")
 	preserve := flag.String("preserve", "", "only save a data directory created by --muster to this archive file")
+	scene := flag.String("scene", "", "with --preserve, save a whole cluster in this state: "+strings.Join(rollout.Scenes(), ", "))
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
 	do := func() error { return run(ctx, *binary, strings.Split(*sizes, ",")) }
-	if *preserve != "" {
+	switch {
+	case *preserve != "" && *scene != "":
+		do = func() error { return rollout.SaveCluster(ctx, *binary, *scene, *preserve) }
+	case *scene != "":
+		do = func() error { return errors.New("--scene needs --preserve") }
+	case *preserve != "":
 		do = func() error { return rollout.SaveArchive(ctx, *binary, *preserve) }
 	}
 	err := do()

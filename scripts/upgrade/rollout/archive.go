@@ -89,14 +89,12 @@ func SaveArchive(ctx context.Context, binary, archive string) error {
 	}
 	e.Answers = append(e.Answers, newer...)
 	f.Stop()
-	return pack(archive, dir, n, e)
+	return pack(archive, dir, f.Nodes, e)
 }
 
-// pack writes the archive of a stopped node's data directory, which is in dir, and of its inventory.
-func pack(archive, dir string, n *fleet.Node, e *Inventory) error {
-	if err := expire(filepath.Join(n.Dir, "pki"), n.Name); err != nil {
-		return fmt.Errorf("expire the node certificate: %w", err)
-	}
+// pack writes the archive of the inventory, and of the stopped nodes' data directories, which are in dir. The archive of
+// several nodes also has their bucket and any export.
+func pack(archive, dir string, nodes []*fleet.Node, e *Inventory) error {
 	text, err := json.Marshal(e)
 	if err != nil {
 		return err
@@ -104,12 +102,24 @@ func pack(archive, dir string, n *fleet.Node, e *Inventory) error {
 	if err := os.WriteFile(filepath.Join(dir, inventoryFile), text, 0o600); err != nil {
 		return err
 	}
-	for _, name := range temporaryFiles {
-		if err := os.RemoveAll(filepath.Join(n.Dir, name)); err != nil {
-			return err
+	args := []string{"--owner=0", "--group=0", "-czf", archive, "-C", dir, inventoryFile}
+	for _, n := range nodes {
+		if err := expire(filepath.Join(n.Dir, "pki"), filepath.Join(nodes[0].Dir, "pki"), n.Name); err != nil {
+			return fmt.Errorf("expire the certificate of %s: %w", n.Name, err)
+		}
+		for _, name := range temporaryFiles {
+			if err := os.RemoveAll(filepath.Join(n.Dir, name)); err != nil {
+				return err
+			}
+		}
+		args = append(args, n.Name)
+	}
+	for _, name := range []string{BucketDir, ExportDir} {
+		if _, err := os.Stat(filepath.Join(dir, name)); err == nil && len(nodes) > 1 {
+			args = append(args, name)
 		}
 	}
-	return tar("--owner=0", "--group=0", "-czf", archive, "-C", dir, inventoryFile, n.Name)
+	return tar(args...)
 }
 
 // seriesRetentionFile keeps the test samples for as long as an archive is in use. Its last entry makes the leader record a step.
@@ -174,14 +184,18 @@ func snapshots(ctx context.Context, n *fleet.Node) error {
 	return nil
 }
 
-// expire replaces the node's certificate with one that expires after a second.
-func expire(dir, name string) error {
+// expire replaces the node's certificate with one that expires after a second. A voter's directory has the CA's key.
+func expire(dir, voterDir, name string) error {
 	files, err := pki.OpenDir(dir)
 	if err != nil {
 		return err
 	}
+	voter, err := pki.OpenDir(voterDir)
+	if err != nil {
+		return err
+	}
 	key, err1 := files.Key()
-	ca, err2 := files.CA()
+	ca, err2 := voter.CA()
 	creds, err3 := files.Credentials()
 	if err := errors.Join(err1, err2, err3); err != nil {
 		return err
@@ -202,7 +216,7 @@ func expire(dir, name string) error {
 	return err
 }
 
-// Unpack extracts an archive written by SaveArchive into dir. The data directory is dir/n1.
+// Unpack extracts an archive written by SaveArchive or SaveCluster into dir. The data directories are dir/n1 and so on.
 func Unpack(archive, dir string) (*Inventory, error) {
 	if err := unpack(archive, dir); err != nil {
 		return nil, err

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"time"
 
@@ -21,6 +22,16 @@ type Inventory struct {
 	// Both are valid only for this test cluster.
 	Writer   string `json:"writer"`
 	Operator string `json:"operator"`
+	// Hosts has the advertised addresses of a recorded cluster's nodes, from n1 on.
+	Hosts    []string      `json:"hosts,omitempty"`
+	InBucket []BucketQuery `json:"in_bucket,omitempty"`
+	// ExportFlags has the flags of a recorded export of the tenant team-a.
+	ExportFlags string `json:"export_flags,omitempty"`
+}
+
+// Queries returns the answers that show samples.
+func (e *Inventory) Queries() []Answer {
+	return slices.DeleteFunc(slices.Clone(e.Answers), func(a Answer) bool { return a.Args[0] != "query" })
 }
 
 // writtenTenants lists the tenants that have samples. The tenant solo has replication factor 1.

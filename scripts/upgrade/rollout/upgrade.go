@@ -11,6 +11,7 @@
 //	rules.go       applies rules during and after the upgrade
 //	removal.go     upgrades a cluster while a node is being removed
 //	archive.go     saves a release's data directory for the tests of later releases
+//	clusters.go    saves a release's killed cluster with its bucket
 package rollout
 
 import (
