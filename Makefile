@@ -235,7 +235,7 @@ ifeq ($(ONLY),)
 endif
 
 .PHONY: upgrade
-upgrade: build ## upgrade a cluster of each release to this binary under load, and check that nothing is lost; NODES=3,5
+upgrade: build ## upgrade a cluster of the last release to this binary under load, with a rollback, and check that nothing is lost; NODES=3,5
 	$(GO) build -o $(BUILD)/upgrade ./scripts/upgrade
 	$(BUILD)/upgrade --muster $(BUILD)/muster $(if $(NODES),--nodes $(NODES)) $(UPGRADE)
 

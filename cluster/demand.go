@@ -4,7 +4,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -112,10 +111,10 @@ func shareDemand(local Local, own reportedDemand, all []uint64, members int) {
 }
 
 // leaseTokens runs on the leader and grants a node's requests for rate limit tokens. It returns
-// false if this node or the cluster version does not support token leases.
-func leaseTokens(local Local, st *state.State, node string, requests []*clusterpb.TokenRequest) ([]*clusterpb.TokenLease, bool) {
+// false if this node does not support token leases.
+func leaseTokens(local Local, node string, requests []*clusterpb.TokenRequest) ([]*clusterpb.TokenLease, bool) {
 	l, ok := local.(Lender)
-	if !ok || !st.Supports(state.SampleRateLeases) {
+	if !ok {
 		return nil, false
 	}
 	return l.Lease(node, requests), true

@@ -144,7 +144,7 @@ func (h *heartbeats) reportLocally(e *consensus.Engine) {
 		h.work.Notify()
 	}
 	shareDemand(h.cfg.Local, reported, h.demand.All(reported, now), len(h.raft.State().Members()))
-	if leases, ok := leaseTokens(h.cfg.Local, h.raft.State(), h.cfg.Name, reported.tokens); ok {
+	if leases, ok := leaseTokens(h.cfg.Local, h.cfg.Name, reported.tokens); ok {
 		takeLeases(h.cfg.Local, reported.tokens, leases, now)
 	}
 	h.clock.Compare()
@@ -264,7 +264,7 @@ func (h *heartbeats) receive(e *consensus.Engine, r *clusterpb.Report, known uin
 		return hint
 	}
 	h.members.Sightings.SawLeader(now)
-	leases, leasing := leaseTokens(h.cfg.Local, h.raft.State(), r.GetNode(), reported.tokens)
+	leases, leasing := leaseTokens(h.cfg.Local, r.GetNode(), reported.tokens)
 	members, list, changes := h.news.Tell(r.GetNode(), known, now, h.cfg.Timing.Fresh, func() []*clusterpb.Health { return h.gather(e).Healths() })
 	response := &clusterpb.HeartbeatResponse{
 		Revision:      h.raft.FSM.Applied(),

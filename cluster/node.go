@@ -147,7 +147,7 @@ func (n *Node) assemble() {
 		return err
 	}, func() (string, bool) {
 		leader, known := n.Leader()
-		return n.State().Cluster().GetId(), known && leader == n.cfg.Name
+		return n.State().Cluster().GetId(), known && leader == n.cfg.Name && !n.State().IsHeld()
 	}, n.log)
 	n.links = n.newLinks()
 	n.reports = &reporter{

@@ -64,9 +64,6 @@ func (n *Node) Propose(ctx context.Context, cmd *clusterpb.Command) (*clusterpb.
 // duration after their timestamp. The change lasts for the next day. AcceptLate returns once this node
 // has applied it.
 func (n *Node) AcceptLate(ctx context.Context, late time.Duration) error {
-	if st := n.State(); !st.Supports(state.LateSamples) {
-		return fmt.Errorf("late samples require cluster version %d, the cluster is at version %d", state.LateSamples, st.Version())
-	}
 	step := state.MinLateness
 	for step < late.Milliseconds() {
 		step *= 2

@@ -12,7 +12,6 @@ import (
 	"github.com/muster-metrics/muster/cluster/leader"
 	"github.com/muster-metrics/muster/cluster/links"
 	"github.com/muster-metrics/muster/cluster/roster"
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/field"
 )
@@ -74,9 +73,6 @@ func (p *reporter) Own(clock time.Time) *clusterpb.Report {
 	if p.cfg.Local != nil {
 		r.Announced = 0
 		p.cfg.Local.Report(r)
-	}
-	if !st.Supports(state.SampleRateLeases) { // a leader with an older release would relay the requests for rate limit tokens to every node
-		r.TokenRequests = nil
 	}
 	if lines := p.problems(); len(lines) > 0 && r.GetReady() {
 		r.Ready, r.NotReadyReason = false, lines[0]

@@ -97,7 +97,7 @@ func TestTheClusterVersionRisesWhenAllMembersSupportIt(t *testing.T) {
 		leading.propose(make)
 		old := b.add("n4")
 		err := old.node.Join(old.ctx(), entry.JoinRequest{Token: token, Address: leading.address})
-		if err == nil || !strings.Contains(err.Error(), fmt.Sprintf("supports cluster version %s, this cluster uses %d", state.Versions{Oldest: state.OldestVersion, Newest: state.NewestVersion}, clustertest.NextVersion)) {
+		if err == nil || !strings.Contains(err.Error(), fmt.Sprintf("supports cluster version %s, this cluster uses %d", state.Versions{Oldest: state.ServedVersion, Newest: state.NewestVersion}, clustertest.NextVersion)) {
 			t.Errorf("an old node joins: %v", err)
 		}
 		if leading.node.State().Member("n4") != nil {

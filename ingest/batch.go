@@ -167,21 +167,19 @@ func (i *Ingester) layOut(ctx context.Context, tenant string, by routingView, m 
 	if f != remoteWrite1 {
 		lim.Grow = func(n int) (int, error) { return n, i.growBatch(b, n) }
 	}
-	if !lim.SamplesOnly {
-		lim.SplitValue = m.extra.Get(v.SplitLabel)
-		if f == remoteWrite1 && v.SharedSender != nil && lim.SplitValue == "" {
-			if token, shared := v.SharedSender(ctx, tenant); shared {
-				b.sender = splitmeta.Sender{Tenant: tenant, Token: token}
-			}
+	lim.SplitValue = m.extra.Get(v.SplitLabel)
+	if f == remoteWrite1 && v.SharedSender != nil && lim.SplitValue == "" {
+		if token, shared := v.SharedSender(ctx, tenant); shared {
+			b.sender = splitmeta.Sender{Tenant: tenant, Token: token}
 		}
-		lim.Sender = b.sender
-		lim.SplitLabel = v.SplitLabel
-		lim.Describe = func(m wire.Metadata) bool {
-			if b.metadata == nil {
-				b.metadata = i.metadata.claims(tenant, t, i.cfg.Now())
-			}
-			return b.metadata.claim(m)
+	}
+	lim.Sender = b.sender
+	lim.SplitLabel = v.SplitLabel
+	lim.Describe = func(m wire.Metadata) bool {
+		if b.metadata == nil {
+			b.metadata = i.metadata.claims(tenant, t, i.cfg.Now())
 		}
+		return b.metadata.claim(m)
 	}
 	if b.relabel = v.Relabels(t) || !m.extra.IsEmpty() || f == otlpMetrics && v.Renames(i.cfg.Now()); b.relabel {
 		oldest, newest := lim.MinTime, lim.MaxTime
@@ -219,8 +217,8 @@ func seriesTooLarge(b *batch) error {
 // not store such zero samples. A start timestamp may be as old as the tenant's samples, but it must
 // be recent enough for every replica to accept it in order as the first sample of a series.
 // Otherwise only some replicas would store the zero sample.
-func (i *Ingester) wantedStarts(v *view.View, id string, t view.Tenant, now time.Time) func(hash uint64, start int64) bool {
-	if !t.ZeroSamples || v.FloatsOnly {
+func (i *Ingester) wantedStarts(id string, t view.Tenant, now time.Time) func(hash uint64, start int64) bool {
+	if !t.ZeroSamples {
 		return nil
 	}
 	age := min(max(t.OutOfOrderWindow, view.MinWindow), i.cfg.InOrderWindow-t.FutureWindow-i.cfg.PeerAge)
@@ -240,12 +238,10 @@ func (i *Ingester) limits(v *view.View, tenant string, t view.Tenant) wire.Limit
 		Names:       int(t.Limits.LabelNamesPerSeries),
 		NameLength:  int(t.Limits.LabelNameLength),
 		ValueLength: int(t.Limits.LabelValueLength),
-		FloatsOnly:  v.FloatsOnly,
-		SamplesOnly: v.FloatsOnly,
 		MinTime:     now.Add(-t.MaxAge()).UnixMilli(),
 		LateTime:    min(v.LateTime(now), now.Add(-t.OutOfOrderWindow).UnixMilli()),
 		MaxTime:     now.Add(t.FutureWindow).UnixMilli(),
-		Starts:      i.wantedStarts(v, tenant, t, now),
+		Starts:      i.wantedStarts(tenant, t, now),
 		Grouping:    ha.Grouping(t, now),
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math"
 	"net/http"
-	"strings"
 	"testing"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -99,34 +98,6 @@ func TestHistogramsReachAQuorum(t *testing.T) {
 			})
 		})
 	}
-}
-
-// While a member runs an older release without native histograms, they must not be sent to
-// replicas. The float samples of the request are still stored.
-func TestHistogramsAreRefusedWhileAMemberDoesNotSupportThem(t *testing.T) {
-	testkit.Bubble(t, func(t *testing.T) {
-		b := newBed(t, 3, nil)
-		table := writetest.Table(t, 64, 3, 3, 3, 5)
-		for _, n := range b.nodes {
-			v := b.view(n, 10, table, nil)
-			v.FloatsOnly = true
-			n.ing.SetView(v)
-		}
-		req, floats, histograms := histogramsOf(30, now())
-		w := b.nodes[0].postV2(writetest.V2(t, req))
-		want := fmt.Sprintf("%d of %d samples refused for good, %d stored; native histograms are not taken while a node of an older release is a member: %d, {", histograms, floats+histograms, floats, histograms)
-		if w.Code != http.StatusBadRequest || !strings.HasPrefix(w.Body.String(), want) || writtenOf(w) != fmt.Sprintf("%d 0 0", floats) {
-			t.Errorf("%d %s, written %q", w.Code, w.Body, writtenOf(w))
-		}
-		for _, n := range b.nodes {
-			if got := n.storage.histogramsHeld(tenantID, req); got > 0 {
-				t.Errorf("%s has %d", n.name, got)
-			}
-			if got := n.storage.count(tenantID); got != floats {
-				t.Errorf("%s has %d floats of %d", n.name, got, floats)
-			}
-		}
-	})
 }
 
 func TestWrittenHistogramsHeaderCountsThoseWithAQuorum(t *testing.T) {

@@ -351,27 +351,6 @@ func TestShareIsStoredByKind(t *testing.T) {
 	})
 }
 
-func TestOlderReleaseGetsNoExemplarsOrMetadata(t *testing.T) {
-	testkit.Bubble(t, func(t *testing.T) {
-		b := newBed(t, 3, nil)
-		table := writetest.Table(t, 4, 3, 3, 2, 1)
-		for _, nd := range b.nodes {
-			v := b.view(nd, 1, table, nil)
-			v.FloatsOnly = true
-			nd.ing.SetView(v)
-		}
-		code, text, written := b.nodes[0].sendV2(requestWithExemplars(4, now()))
-		if code != http.StatusNoContent || written != "4 0" {
-			t.Fatalf("%d %s, written %s", code, text, written)
-		}
-		for _, nd := range b.nodes {
-			if len(nd.storage.exemplars())+len(nd.storage.families()) > 0 {
-				t.Errorf("%s has got some", nd.name)
-			}
-		}
-	})
-}
-
 func TestRelabellingChangesSeriesOfExemplars(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		n := single(t, nil, func(tn *view.Tenant) { tn.Relabel = []*relabel.Config{dropping("go_.*"), setting("cluster", "eu")} })

@@ -81,7 +81,7 @@ func (p *pairBed) change(f func()) {
 	p.revision++
 	for _, n := range p.nodes {
 		v, leaderless := p.view(n, p.revision, p.slots, map[string]view.Tenant{tenantID: p.tenant}), p.leaderless
-		v.RecordsFills, v.CutOff = true, func() bool { return leaderless }
+		v.CutOff = func() bool { return leaderless }
 		n.ing.SetView(v)
 	}
 }

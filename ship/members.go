@@ -159,16 +159,6 @@ func (s *Shipper) Holding(w layout.Window) Holding {
 	return out
 }
 
-// HasShipped reports whether any shipped or partly shipped block of a tenant overlaps [mint, maxt].
-func (s *Shipper) HasShipped(key tsdb.Key, mint, maxt int64) bool {
-	w := layout.Window{Tenant: key.Tenant, Incarnation: key.Incarnation, MinTime: mint, MaxTime: min(maxt, math.MaxInt64-1) + 1}
-	h := s.Holding(w)
-	return slices.ContainsFunc(slices.Concat(h.Blocks, h.Partial), func(b HeldBlock) bool {
-		e, _ := s.cfg.Ledger.Entry(key.Tenant, key.Incarnation, b.ID)
-		return b.Shipped || e.isFirstUpload()
-	})
-}
-
 // OpenBlock verifies a local block and returns its series. A label that collides with an external
 // label is renamed, because in the bucket the external label would override it (see package
 // exported). The builder chooses exactNames for all inputs, because members learn of a new cluster

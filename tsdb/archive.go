@@ -260,9 +260,6 @@ func (d *DB) AddBlock(key Key, write func(dir string) (promtsdb.BlockMeta, error
 	if err != nil {
 		return fmt.Errorf("add a block: %w", err)
 	}
-	if !d.cfg.mayArchive() {
-		return fmt.Errorf("add a block to %s: older releases in the cluster cannot read archived blocks: %w", key, ErrNotReady)
-	}
 	if err := d.cfg.probeDisk(t.dir, max(d.cfg.MinFree, 0)+addedSpace); err != nil {
 		return err
 	}

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -252,38 +251,4 @@ func TestClosedBlocksDoNotCountAgainstTheLimits(t *testing.T) {
 		db.cfg.Blocks.closeIdle(time.Now().Add(time.Hour))
 	}
 	require.Less(t, limits.Usage().Maps-before, int64(200), "600 files were opened and closed")
-}
-
-// Blocks are not archived while the node could be rolled back to a release without an archive.
-// Retention still removes them.
-func TestBlocksStayWhereAnOlderReleaseFindsThem(t *testing.T) {
-	testkit.Long(t)
-	c := newClock(start)
-	var may atomic.Bool
-	db := openDB(t, withClock(c, 10*time.Second), func(cfg *Config) { cfg.Archive = may.Load })
-	want := windows(t, db, c, 8, 10*time.Second)
-	inPlace := func() int {
-		t.Helper()
-		db.retainAll(t.Context())
-		all, err := spansIn(db.Path(acme))
-		require.NoError(t, err)
-		return len(all)
-	}
-	if n := inPlace(); n != 8 {
-		t.Fatalf("%d of 8 blocks are in the TSDB's directory", n)
-	}
-	db.SetTenants([]Settings{{Key: acme, Retention: 45 * time.Second}}, nil)
-	if n := inPlace(); n >= 8 || n < 2 {
-		t.Fatalf("%d of 8 blocks are left by the retention", n)
-	}
-	if archived, err := os.ReadDir(filepath.Join(db.Path(acme), ArchiveName)); err != nil || len(archived) > 0 {
-		t.Fatalf("%d blocks are archived: %v", len(archived), err)
-	}
-	may.Store(true)
-	if n := inPlace(); n > waitingBlocks {
-		t.Fatalf("%d blocks are in the TSDB's directory once they may be archived", n)
-	}
-	if got := held(t, db, acme); len(got) == 0 || len(got) >= len(want) {
-		t.Fatalf("%d of %d samples are held", len(got), len(want))
-	}
 }

@@ -32,10 +32,6 @@ type Config struct {
 	// head is compacted early. After an outage, many out-of-order samples arrive within minutes and
 	// would otherwise stay in memory until the next scheduled compaction. Default 1 GiB.
 	MaxOOOLogBytes int64
-	// Archive reports whether finished blocks may be archived. Releases before cluster version 3
-	// cannot find archived blocks, and a node may be rolled back to such a release until the
-	// cluster reaches that version. If Archive is nil, archiving is allowed.
-	Archive func() bool
 	// MayMerge reports whether Run may merge archived blocks. If it is nil, Run merges none.
 	MayMerge func() bool
 	Merges   MergeSchedule

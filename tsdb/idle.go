@@ -89,9 +89,6 @@ func (t *tenant) closeIdle(expired func(blockSpan) bool) error {
 // canArchive reports whether a closed TSDB has a block, other than its newest, that may be
 // archived. The caller holds mu.
 func (t *tenant) canArchive() bool {
-	if !t.d.cfg.mayArchive() {
-		return false
-	}
 	newest := int64(math.MinInt64)
 	for _, b := range t.lastBlocks {
 		newest = max(newest, b.maxt)

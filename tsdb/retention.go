@@ -105,8 +105,6 @@ func (c *Config) diskFull() bool {
 	return errors.Is(c.Limits.Check(c.Dir, c.MinFree), oslimit.ErrDiskFull)
 }
 
-func (c *Config) mayArchive() bool { return c.Archive == nil || c.Archive() }
-
 // waitingBlocks is how many blocks that await upload stay in the TSDB's directory, so that a block
 // is rarely moved while the shipper uploads it. During a long bucket outage, older blocks are
 // archived anyway.
@@ -150,11 +148,7 @@ func (e *engine) finished(all []promtsdb.BlockMeta) []blockSpan {
 			out = append(out, spanOf(m))
 		}
 	}
-	if e.cfg.mayArchive() {
-		return out
-	}
-	over := e.cfg.expired(e.key, *e.settings.Load())
-	return slices.DeleteFunc(out, func(b blockSpan) bool { return !over(b) })
+	return out
 }
 
 // archiveFinished archives the blocks that the TSDB does not need.
@@ -210,9 +204,6 @@ func (c *Config) archiveClosed(key Key, dir string, old *archive) error {
 	}
 	if _, err := finishRemovals(dir, "*"+durable.RemovedSuffix); err != nil {
 		return err
-	}
-	if !c.mayArchive() {
-		return nil
 	}
 	// Ignore unreadable blocks here; the TSDB reports them when it opens.
 	blocks, _ := blockdir.List(dir, ulid.ParseStrict, func(ulid.ULID) bool { return true })

@@ -7,7 +7,6 @@ import (
 	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/health"
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
@@ -63,8 +62,7 @@ func (a *clusterAPI) acceptLoss(r *http.Request) (change, error) {
 	accept := &clusterpb.AcceptLoss{Losses: c.Losses()}
 	named := namedLosses(c)
 	st := a.node.State()
-	// Before cluster version 8, lost blocks must not keep the other losses from being accepted.
-	if s := clusterstatus.LostBlocks(st, clusterstatus.HealthsOf(a.node)); s != nil && (st.Supports(state.MissingBlocks) || len(named) == 0) {
+	if s := clusterstatus.LostBlocks(st, clusterstatus.HealthsOf(a.node)); s != nil {
 		accept.BlocksMs = s.GetLostMs()
 		named = append(named, Loss{Tenants: s.GetLostTenants(), Text: clusterstatus.LostBlocksText(s)})
 	}

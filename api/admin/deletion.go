@@ -45,9 +45,6 @@ func (a *tenantAPI) deleteTenant(r *http.Request) (change, error) {
 		current: showTenant(id),
 	}
 	st := a.node.State()
-	if !st.Supports(state.DelayedDeletion) {
-		return c, nil // older cluster versions always delete immediately
-	}
 	command.Now = now
 	size := a.node.TenantSize(r.Context(), id)
 	c.answer = func(out Outcome) any {
@@ -147,12 +144,8 @@ func (a *tenantAPI) deletions(r *http.Request, st *state.State) (object, error) 
 	return object{body: page}, nil
 }
 
-// deletionDelayOf returns the deletion_delay setting, or nil if the cluster version does not
-// support it.
+// deletionDelayOf returns the deletion_delay setting.
 func deletionDelayOf(st *state.State) *duration {
-	if !st.Supports(state.DelayedDeletion) {
-		return nil
-	}
 	delay := durationOf(st.DeletionDelay())
 	return &delay
 }

@@ -1,34 +1,10 @@
 package admin
 
 import (
-	"net/http"
-	"net/http/httptest"
 	"testing"
 
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
-
-// olderNode is a fake node in a cluster with cluster version 1.
-type olderNode struct{ Node }
-
-func (olderNode) State() *state.State { return state.EmptyState() }
-
-func TestDeletionInAnOlderClusterUsesNoNewFields(t *testing.T) {
-	a := &tenantAPI{&api{node: olderNode{}}}
-	for _, query := range []string{"", "?now=true"} {
-		r := httptest.NewRequest(http.MethodDelete, "/api/v1/tenants/a"+query, nil)
-		r.SetPathValue("id", "a")
-		c, err := a.deleteTenant(r)
-		ok(t, err)
-		if d := c.command.GetDeleteTenant(); d.GetId() != "a" || d.GetNow() || len(d.GetReplicas()) > 0 || c.answer != nil {
-			t.Errorf("%q: %v", query, c.command)
-		}
-	}
-	if deletionDelayOf(state.EmptyState()) != nil {
-		t.Error("it has a delay")
-	}
-}
 
 func TestADeletionReportsWhatIsDeleted(t *testing.T) {
 	testkit.Long(t)

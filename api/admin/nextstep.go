@@ -6,9 +6,6 @@ import (
 	"strings"
 )
 
-// upgradeStep is the next step for a change that needs a higher cluster version.
-const upgradeStep = "upgrade all members; `muster cluster status` shows their releases"
-
 // nextStep suggests a CLI command for an error response that has no advice of its own. The exists
 // argument is true if the object named in the URL path exists.
 func nextStep(r *http.Request, code int, exists bool) string {

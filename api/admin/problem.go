@@ -175,9 +175,6 @@ func (a *api) fail(w http.ResponseWriter, r *http.Request, err error) {
 	if waits := a.cfg.Waiting(); waits != "" && errors.Is(err, state.ErrNoCluster) {
 		p.Message, p.Next = "this node belongs to no cluster yet: "+waits, "the node enters the cluster automatically once this is resolved"
 	}
-	if p.Field == "deleting series" { // the cluster version is too low, so `muster series deletions` fails too
-		p.Next = upgradeStep
-	}
 	if p.Next == "" {
 		p.Next = nextStep(r, p.code, p.Current != nil)
 	}

@@ -34,10 +34,9 @@ type ShorterRetention struct {
 }
 
 // skipsRetentionDelay parses the `now` parameter, which applies a shorter retention immediately
-// instead of after a delay. It returns false in older cluster versions, which have no such delay.
+// instead of after a delay.
 func (a *api) skipsRetentionDelay(r *http.Request) (bool, error) {
-	now, err := boolParameter(r, "now")
-	return now && a.node.State().Supports(state.DelayedRetention), err
+	return boolParameter(r, "now")
 }
 
 // shorterRetention predicts what a command deletes by shortening the retention of a tenant, or
@@ -194,9 +193,7 @@ func (a *api) putAnswer(r *http.Request, cmd *clusterpb.Command, tenant string, 
 		var ofList []string
 		answer.SeriesRetention, ofList = a.seriesRetentionEffect(r, st, next, tenant, now)
 		answer.Warnings = slices.Concat(warn(st, next), a.mergedSeriesWarnings(r, st, next, tenant), a.movedSeriesWarnings(st, next, tenant), ofList)
-		if st.Supports(state.BucketRetention) {
-			answer.BucketOutcome = BucketOutcome{a.shorterBucketRetention(ctx, st, next, tenant, now), bucketRetentionNote(st, next, tenant)}
-		}
+		answer.BucketOutcome = BucketOutcome{a.shorterBucketRetention(ctx, st, next, tenant, now), bucketRetentionNote(st, next, tenant)}
 	}
 	return func(out Outcome) any {
 		answer.Outcome = out

@@ -181,11 +181,6 @@ func (a *rulesAPI) changeRules(r *http.Request, o RulesRequest) (change, error) 
 	st, id := a.node.State(), r.PathValue("id")
 	put := &clusterpb.PutRules{Tenant: id, Incarnation: st.Tenant(id).GetIncarnation(), Delete: o.Delete, Prune: o.Prune}
 	cmd := &clusterpb.Command{Change: &clusterpb.Command_PutRules{PutRules: put}}
-	if old := state.CheckFeatures(st, cmd); old != nil {
-		p := refusal(old)
-		p.Next = upgradeStep
-		return change{}, p
-	}
 	if _, err := ruleTenant(st, id); err != nil {
 		return change{}, err
 	}

@@ -103,9 +103,6 @@ func (a *seriesAPI) list(r *http.Request, st *state.State) (object, error) {
 	if err != nil {
 		return object{}, err
 	}
-	if old := state.CheckFeatures(st, &clusterpb.Command{Change: &clusterpb.Command_DeleteSeries{}}); old != nil {
-		return object{}, refusal(old)
-	}
 	var tenants []*clusterpb.Tenant
 	add := func(t *clusterpb.Tenant) {
 		if t.GetId() > after && len(t.GetDeletions().GetRecords()) > 0 {

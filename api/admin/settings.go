@@ -65,11 +65,8 @@ func showSettings(st *state.State) (object, error) {
 	}, s.GetVersion()}, nil
 }
 
-// historyOf returns the setting history, or nil if the cluster version does not support it.
+// historyOf returns the setting history.
 func historyOf(st *state.State) *string {
-	if !st.Supports(state.History) {
-		return nil
-	}
 	return new(state.HistoryOf(st.Settings()))
 }
 
@@ -93,11 +90,8 @@ func parseNetworks(texts []string) ([]string, error) {
 	return networks, nil
 }
 
-// keepSplitLabelOf returns the setting keep_split_label, or nil if the cluster version does not support it.
+// keepSplitLabelOf returns the setting keep_split_label.
 func keepSplitLabelOf(st *state.State) *bool {
-	if !st.Supports(state.KeptSplitLabel) {
-		return nil
-	}
 	return new(st.Settings().GetKeepSplitLabel())
 }
 
@@ -212,9 +206,7 @@ func querySettingsOf(st *state.State) querySettings {
 	q := st.QuerySettings()
 	timeout := durationOf(q.Timeout.Milliseconds())
 	out := querySettings{QueryTimeout: &timeout, QuerySamples: &q.Samples, QueryConcurrency: &q.Concurrency}
-	if st.Supports(state.ResultCache) {
-		out.QueryCache = new(state.CachesResults(st))
-	}
+	out.QueryCache = new(state.CachesResults(st))
 	return out
 }
 

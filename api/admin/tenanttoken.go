@@ -168,10 +168,7 @@ func (a *tenantAPI) earlierTokens(t *clusterpb.Tenant, old *clusterpb.TenantToke
 // tokenFor returns the requested token, without its ID and hash. The replaced token may be nil.
 func (a *tenantAPI) tokenFor(o tenantTokenRequest, old *clusterpb.TenantToken) (*clusterpb.TenantToken, error) {
 	st := a.node.State()
-	made := &clusterpb.TenantToken{Name: cmp.Or(o.Name, old.GetName()), Access: old.GetAccess()}
-	if st.Supports(state.NamedTokens) {
-		made.Replaces = old.GetId()
-	}
+	made := &clusterpb.TenantToken{Name: cmp.Or(o.Name, old.GetName()), Access: old.GetAccess(), Replaces: old.GetId()}
 	if o.Also == nil {
 		o.Also = state.AlsoCovered(st, old)
 	}

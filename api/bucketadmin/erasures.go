@@ -23,8 +23,6 @@ func (h *handlers) erasableState(ctx context.Context, tenant string) (*state.Sta
 		return nil, err
 	case tenant != "" && st.TenantWithData(tenant) == nil:
 		return nil, admin.Missing("tenant %s does not exist", state.Quote(tenant))
-	case !st.Supports(state.DeletedSeries):
-		return nil, admin.Conflict("deleting series needs cluster version 6", "upgrade all nodes")
 	case h.Bucket == nil:
 		return nil, admin.Conflict(h.Node+" has no bucket to erase series from", "see `muster series deletions` for the erasure on the nodes")
 	case h.Bucket.ID() == "":

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"net/http"
 	"time"
 
 	"github.com/muster-metrics/muster/api/admin"
@@ -69,7 +70,7 @@ func New(cfg Config) map[string]admin.Handler {
 		h.importer = importer.NewImporter(*cfg.Uploads, h.confirm, cfg.Now)
 	}
 	h.check = fanout.Handle(cfg.Members, "import", h.localProgress).Within(importCheckTimeout)
-	return map[string]admin.Handler{
+	routes := map[string]admin.Handler{
 		"GET /api/v1/imports/{id}":       h.progress,
 		"POST /api/v1/imports/{id}":      h.list,
 		admin.ImportBlockRoute:           h.receive,
@@ -81,6 +82,20 @@ func New(cfg Config) map[string]admin.Handler {
 		admin.WithdrawLossRoute:          h.withdrawLoss,
 		"GET /api/v1/erasures":           h.tenants,
 		"POST /api/v1/erasures/{id}":     h.finish,
+	}
+	for pattern, serve := range routes {
+		routes[pattern] = h.unlessHeld(serve)
+	}
+	return routes
+}
+
+// unlessHeld refuses a request while the cluster is held, and its nodes leave the bucket alone.
+func (h *handlers) unlessHeld(serve admin.Handler) admin.Handler {
+	return func(r *http.Request) (any, error) {
+		if reason := h.Cluster.State().HoldReason(); reason != "" {
+			return nil, admin.Conflict(reason, "see `muster cluster status`")
+		}
+		return serve(r)
 	}
 }
 

@@ -62,9 +62,8 @@ func (h *handlers) confirm(ctx context.Context, want layout.ImportTarget) error 
 	if err != nil {
 		return err
 	}
-	now.BlockForms = now.BlockForms && want.BlockForms // the CLI of release 0.5.0 lacks the field
 	if now != want {
-		return admin.Conflict("the tenant was replaced, a deletion of its series became final, or the cluster's labels or version changed during the import", "repeat the command")
+		return admin.Conflict("the tenant was replaced, a deletion of its series became final, or the cluster's labels changed during the import", "repeat the command")
 	}
 	return h.ConfirmUpload(ctx, want.Source())
 }
@@ -86,7 +85,7 @@ func (h *handlers) list(r *http.Request) (any, error) {
 	st := h.Cluster.State()
 	out.Deletions = layout.DeletionsOf(st.Tenant(id))
 	out.Expiring = layout.ExpiringOf(st.Tenant(id), h.Now().UnixMilli())
-	out.Undoable = st.Supports(state.ImportEvents)
+	out.Undoable = true // remnant for 0.9.0
 	out.ExpiredMs = st.BucketLimit(st.Tenant(id), h.Now().UnixMilli())
 	if out.FirstImports, err = h.importer.FirstImports(ctx, id); err != nil {
 		return nil, err

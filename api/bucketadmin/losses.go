@@ -106,9 +106,6 @@ func (h *handlers) withdrawLoss(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !st.Supports(state.WithdrawnLosses) {
-		return nil, admin.Conflict("withdrawing a loss needs cluster version 9", "wait a minute after all members run this release, and remove the lost members")
-	}
 	change, named, err := planWithdrawal(st, listed, req)
 	if err != nil {
 		return nil, err

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/api/admin"
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/claim"
 )
@@ -26,14 +25,12 @@ func (h *handlers) takeOver(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	st, err := h.confirmedState(r.Context())
+	_, err = h.confirmedState(r.Context())
 	switch {
 	case err != nil:
 		return nil, err
 	case h.Claim == nil:
 		return nil, admin.Conflict(h.Node+" has no bucket to take over", "start the nodes with --objstore.config-file")
-	case !st.Supports(state.BucketClaims):
-		return nil, admin.Conflict("taking over the bucket needs cluster version 8", "wait a minute after all members run this release, and remove the lost members")
 	}
 	if err := h.checkSameBucket(); err != nil {
 		return nil, err

@@ -15,6 +15,7 @@ const (
 	alarmRepairing
 	alarmUnavailable
 	alarmNoQuorum
+	alarmHeld
 	alarmClosedTenant
 	alarmLostSamples
 	alarmBucketFails
@@ -101,6 +102,7 @@ var alarmKinds = [alarmKindCount]struct {
 	alarmRepairing:         {"replicas", "copies", "docs/troubleshoot.md#too-few-replicas", pagesUnlessRepairing},
 	alarmUnavailable:       {"replicas", "copies", "docs/troubleshoot.md#too-few-replicas", pagesAlways},
 	alarmNoQuorum:          {"writes", "rings", "docs/troubleshoot.md#503-service-unavailable", pagesAlways},
+	alarmHeld:              {"writes", "state", "docs/nodes.md#from-an-older-release", pagesAlways},
 	alarmClosedTenant:      {"writes", "blocks", "docs/troubleshoot.md#503-service-unavailable", pagesAlways},
 	alarmLostSamples:       {"lost_samples", "copies", "docs/recover.md#samples-are-lost", pagesAlways},
 	alarmBucketFails:       {"bucket", "bucket", "docs/troubleshoot.md#the-bucket-fails", pagesAlways},

@@ -17,9 +17,6 @@ func (o *Status) addCopies(st *state.State, c *health.Coverage) {
 		switch {
 		case !f.IsProblem():
 			o.warn(alarmFewCopies, nil, "%s", f)
-		case f.Kind == health.Lost && !st.Supports(state.AcceptedLosses):
-			o.problem(alarmLostSamples, []Step{{When: "after the upgrade, if the samples cannot be restored from a backup", Command: acceptLossCommand}},
-				"%s; upgrade all nodes, which this problem does not prevent: `%s` needs cluster version %d", f, acceptLossCommand, state.AcceptedLosses)
 		case f.Kind == health.Lost:
 			o.problem(alarmLostSamples, []Step{{When: "if the samples cannot be restored from a backup", Command: acceptLossCommand}}, "%s; after `%s` queries succeed with a warning", f, acceptLossCommand)
 		case f.Kind == health.Repairing:

@@ -8,11 +8,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// IgnoredLabelsOf returns the setting ignored_external_labels, or nil if the cluster version does not support it.
+// IgnoredLabelsOf returns the setting ignored_external_labels.
 func IgnoredLabelsOf(st *state.State) []string {
-	if !st.Supports(state.IgnoredLabels) {
-		return nil
-	}
 	return append([]string{}, st.Settings().GetIgnoredExternalLabels().GetNames()...)
 }
 

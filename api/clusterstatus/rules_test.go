@@ -14,7 +14,6 @@ import (
 
 func TestStatusOnlyWarnsAboutRules(t *testing.T) {
 	c := statetest.New(t, time.Now, nil)
-	c.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion})
 	type report = clusterpb.RulerStatus
 	warnings := func(change func(*report)) string {
 		r := &report{Ready: true, Alertmanagers: []string{"default"}}

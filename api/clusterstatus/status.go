@@ -205,6 +205,11 @@ func Judge(in StatusInputs) Status {
 		o.Local = true
 		o.problem(alarmNoLeader, nil, "no leader is known")
 	}
+	if st.IsHeld() { // the members have opened no tenant, so their reports say nothing about samples
+		o.problem(alarmHeld, nil, "%s", health.Hold(st, healths))
+		o.addNodes(st, healths)
+		return o
+	}
 	o.addFindings(in, sure)
 	if r := votersOf(healths); r.Voters > 0 && r.Heard < r.Needed && stale == nil {
 		o.problem(alarmFewVoters, nil, "%d of %d voters are responding, %d are needed", r.Heard, r.Voters, r.Needed)

@@ -55,7 +55,6 @@ func TestStatusWarnsOfAZoneThatMayNotFail(t *testing.T) {
 
 func TestStatusWarnsOfHistoryThatDependsOnOneZoneUntilItIsBackfilled(t *testing.T) {
 	b := statetest.New(t, time.Now, nil)
-	b.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion})
 	var healths []*clusterpb.Health
 	for k, zone := range strings.Split("abca", "") {
 		name := fmt.Sprint("n", k+1)

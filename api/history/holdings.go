@@ -26,9 +26,7 @@ func (p *Plan) applyHoldings(st *state.State, h Holdings) {
 		p.Border = end
 		p.removed = end
 	}
-	if st.Supports(state.SharedOutages) || len(st.Members()) == 1 {
-		p.missed = h.Missed
-	}
+	p.missed = h.Missed
 }
 
 // MayNeedBucket reports whether a node without a catalogue must assume that a read needs blocks from the bucket.

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
@@ -36,7 +35,7 @@ func (t *Tracker) observe() {
 	}
 	t.advance(t.cfg.Now().UnixMilli())
 	st := t.cfg.State()
-	if st == t.checked || st.Revision() < t.Revision || !st.Supports(state.MetricUse) { // an older release may still run in between
+	if st == t.checked || st.Revision() < t.Revision || st.Cluster() == nil {
 		return
 	}
 	t.checked = st

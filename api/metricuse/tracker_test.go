@@ -10,7 +10,6 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/state/statetest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/tsdb"
@@ -28,7 +27,6 @@ func newTrackedCluster(t *testing.T) *trackedCluster {
 	now := func() time.Time { return c.now }
 	c.Cluster = statetest.New(t, now, nil)
 	c.Join("n2")
-	c.Apply(&clusterpb.RaiseVersion{Version: uint32(state.MetricUse)})
 	c.key = tsdb.Key{Tenant: "a", Incarnation: c.PutTenant("a")}
 	c.cfg = Config{State: c.State, Now: now, File: filepath.Join(t.TempDir(), "uses.json"), Log: slog.New(slog.DiscardHandler)}
 	return c

@@ -11,7 +11,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb/budget"
@@ -64,7 +63,6 @@ func TestADropDoesNotMakeAQueryWaitForAMemberThatItDoesNotNeed(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newWideCluster(t, 3)
-		b.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion})
 		request, api := largeRequests(t, b)["label values"], b.members[0].api
 		defer occupy(t, b.members[2].api.cfg.Memory, "long").Close()
 		duration := func() time.Duration {

@@ -25,8 +25,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
-	"github.com/muster-metrics/muster/cluster/state"
-	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
@@ -82,7 +80,6 @@ func (c *corpus) Run(file string, run func(*testing.T)) bool {
 			cfg.Now, cfg.Memory, cfg.Dial = func() time.Time { return now }, fixedMemory(1<<30), c.dial
 			cfg.Summaries = c.limits
 		})
-		c.cluster.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion})
 		c.rnd, c.needed = rand.New(rand.NewPCG(*corpusSeed, 0)), map[string]bool{}
 		for _, expr := range corpusSkips[file].exprs {
 			c.needed[caseOf(expr)] = false

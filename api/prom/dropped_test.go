@@ -32,7 +32,6 @@ func (r reply) requireWarning(t testing.TB, text string) {
 func TestEveryReadOfDroppedTimesWarns(t *testing.T) {
 	eachResponseType(t, func(t *testing.T, kind responseType) {
 		b := newTestCluster(t, 3, 3)
-		b.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion})
 		for _, tenant := range []string{"a", "b", "untouched"} {
 			b.write(b.AddTenant(tenant), labels.FromStrings("__name__", "m"), sample{ms(time.Minute), 1})
 		}
@@ -60,7 +59,6 @@ func TestEveryReadOfDroppedTimesWarns(t *testing.T) {
 func TestADropCountsOnlyWithinTheRetention(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newTestCluster(t, 1, 1)
-		b.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion})
 		b.AddTenant("a")
 		b.dropBlocks("a", &clusterpb.Drops{BeforeMs: ms(16 * oneDay), DiscardedBeforeMs: ms(16 * oneDay)})
 		b.members[0].query("a", "m[20d]").requireComplete(t)

@@ -15,7 +15,6 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 
 	"github.com/muster-metrics/muster/cluster/read"
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/tsdb"
@@ -60,7 +59,7 @@ func (a *API) exemplars(ctx context.Context, q *query, r *http.Request) (*respon
 			Tenant: t.GetId(), Incarnation: t.GetIncarnation(), MinTime: start.UnixMilli(), MaxTime: end.UnixMilli(),
 			Selectors: q.selectorsFor(t, selectors), DeletionsRevision: t.GetDeletions().GetRevision(),
 		}
-		if len(req.Selectors) > 0 && q.state.Supports(state.Exemplars) {
+		if len(req.Selectors) > 0 {
 			q.fetchExemplars(ctx, t, req, &found)
 		}
 	})

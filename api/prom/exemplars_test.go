@@ -14,18 +14,9 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/cluster/state"
-	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
 )
-
-// newExemplarCluster returns a cluster whose version supports exemplars and metadata.
-func newExemplarCluster(t testing.TB, n, rf int) *testCluster {
-	b := newTestCluster(t, n, rf)
-	b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.Exemplars)})
-	return b
-}
 
 // exemplarShare supplies the exemplars of one series to tsdb.DB.AppendExemplars.
 type exemplarShare struct {
@@ -74,7 +65,7 @@ func TestExemplarsOfAllReplicasAreOneAnswer(t *testing.T) {
 	for _, nodes := range []int{3, 5} {
 		t.Run(fmt.Sprintf("%d nodes", nodes), func(t *testing.T) {
 			testkit.Bubble(t, func(t *testing.T) {
-				b := newExemplarCluster(t, nodes, 3)
+				b := newTestCluster(t, nodes, 3)
 				key, other := b.AddTenant("a"), b.AddTenant("b")
 				ls := labels.FromStrings("__name__", "m", "i", "1")
 				for _, k := range []tsdb.Key{key, other} {
@@ -125,7 +116,7 @@ func TestExemplarsOfAllReplicasAreOneAnswer(t *testing.T) {
 func TestExemplarsAreSentInBatches(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
-		b := newExemplarCluster(t, 2, 1)
+		b := newTestCluster(t, 2, 1)
 		key := b.AddTenant("a")
 		ls := labels.FromStrings("__name__", "m")
 		b.write(key, ls, sample{ms(0), 1})
@@ -148,7 +139,7 @@ func TestExemplarsAreSentInBatches(t *testing.T) {
 func TestBadExemplarQueriesAreRefused(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
-		b := newExemplarCluster(t, 1, 1)
+		b := newTestCluster(t, 1, 1)
 		h := b.members[0].api.Tenant("a")
 		for _, form := range []string{"query=", "query=m{", "query=m&start=x", "query=m&start=2&end=1"} {
 			r := ask(t, h, "query_exemplars", form)
@@ -165,7 +156,7 @@ func TestBadExemplarQueriesAreRefused(t *testing.T) {
 func TestMetadataOfAllMembersIsOneAnswer(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
-		b := newExemplarCluster(t, 3, 3)
+		b := newTestCluster(t, 3, 3)
 		key, other := b.AddTenant("a"), b.AddTenant("b")
 		keep := func(m *member, k tsdb.Key, all ...tsdb.Metadata) {
 			require.NoError(t, m.DB.AppendMetadata(t.Context(), k, all))
@@ -192,18 +183,5 @@ func TestMetadataOfAllMembersIsOneAnswer(t *testing.T) {
 		b.members[1].Stop()
 		b.members[2].Stop()
 		require.Equal(t, http.StatusServiceUnavailable, ask(t, b.members[0].api.Tenant("a"), "metadata", "").code)
-	})
-}
-
-func TestOlderMembersAreNotAskedForExemplars(t *testing.T) {
-	testkit.Long(t)
-	testkit.Bubble(t, func(t *testing.T) {
-		b := newTestCluster(t, 3, 3)
-		b.AddTenant("a")
-		for _, m := range b.members[1:] {
-			m.hook = func() { t.Errorf("%s is asked", m.Name) }
-		}
-		require.Equal(t, "[]", ask(t, b.members[0].api.Tenant("a"), "query_exemplars", examplesOf("m")).requireComplete(t))
-		require.Equal(t, "{}", ask(t, b.members[0].api.Tenant("a"), "metadata", "").requireComplete(t))
 	})
 }

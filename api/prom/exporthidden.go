@@ -71,9 +71,6 @@ func (q *query) hides(ctx context.Context, t *clusterpb.Tenant, records deleted.
 		})
 	}
 	return slices.ContainsFunc(records.For(ms), func(r deleted.Record) bool {
-		if !q.state.Supports(state.CheckedExports) {
-			return true
-		}
 		from := &querier{query: q, mint: max(mint, r.MinTime), maxt: min(maxt, r.MaxTime)}
 		defer from.Close()
 		set := from.selectFrom(from.untilClosed(ctx), t, &peerpb.SelectRequest{

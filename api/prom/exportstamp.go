@@ -12,7 +12,6 @@ import (
 	"strings"
 
 	"github.com/muster-metrics/muster/cluster/coverage"
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/tsdb"
@@ -89,7 +88,7 @@ func (q *query) fetchRangeStamp(ctx context.Context, r *http.Request) (*rangeSta
 	}
 	s := &rangeStamp{query: q, period: period}
 	tenants := q.tenants(nil)
-	if len(tenants) == 0 || !q.state.Supports(state.CheckedExports) {
+	if len(tenants) == 0 {
 		return s, nil
 	}
 	s.tenant = tenants[0]

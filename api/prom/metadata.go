@@ -12,7 +12,6 @@ import (
 
 	"github.com/prometheus/common/model"
 
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
@@ -52,9 +51,6 @@ func (a *API) metadata(ctx context.Context, q *query, r *http.Request) (*respons
 
 // readMetadata returns the metadata that the query's scope may see, of one family or, if family is "", of all.
 func (q *query) readMetadata(ctx context.Context, family string) (families, error) {
-	if !q.state.Supports(state.Exemplars) {
-		return families{}, nil
-	}
 	split := splitMetadata{state: q.state, all: q.scope.all, tenants: q.tenants(nil)}
 	requested := family
 	if !split.all && q.state.Settings().GetSplitTenantLabel() != "" {

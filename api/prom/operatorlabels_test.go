@@ -107,7 +107,7 @@ func TestSeriesThatAreEqualAfterRenamingAreMerged(t *testing.T) {
 func TestTheOperatorsExemplarsKeepATenantsOwnLabels(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
-		b := newExemplarCluster(t, 3, 3)
+		b := newTestCluster(t, 3, 3)
 		key := b.AddTenant("shop")
 		for _, own := range []string{"acme", "globex"} {
 			ls := labels.FromStrings("__name__", "m", "tenant_id", own)

@@ -10,7 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/api/cause"
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
@@ -50,7 +49,6 @@ func TestAfterAPowerCutOfAllReplicasEveryQueryIsAnswered(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		for _, c := range []struct{ nodes, factor int }{{1, 1}, {2, 2}, {3, 3}, {5, 3}} {
 			b := newTestCluster(t, c.nodes, c.factor)
-			b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.Exemplars)})
 			load(b, b.AddTenant("a"))
 			for _, m := range b.members {
 				m.lostPower(2*time.Minute, time.Minute)

@@ -252,7 +252,7 @@ func (q *query) checkComplete(ctx context.Context, read readPointResult) complet
 			v.missing = append(v.missing, missingPart{note: "samples in the queried range were lost at " + storeNames(v.state, slices.Sorted(maps.Keys(v.damaged)))})
 		}
 	}
-	if v.lost && v.state.Supports(state.AcceptedLosses) {
+	if v.lost {
 		v.missing = append(v.missing, missingPart{note: "too few copies are left: see `muster cluster status` and `muster cluster accept-loss`"})
 	}
 	if read.err != nil {

@@ -30,7 +30,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
@@ -209,7 +208,6 @@ func TestAnIncompleteRemoteReadFails(t *testing.T) {
 func TestARemoteReadOfLostSamplesIsNotMarkedComplete(t *testing.T) {
 	eachResponseType(t, func(t *testing.T, kind responseType) {
 		b := newTestCluster(t, 1, 1)
-		b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.Exemplars)})
 		load(b, b.AddTenant("a"))
 		b.members[0].lostPower(2*time.Minute, time.Minute)
 		w := httptest.NewRecorder()

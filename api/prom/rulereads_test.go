@@ -14,7 +14,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cluster/ruler"
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
@@ -24,7 +23,6 @@ import (
 
 func newRuleReads(t *testing.T, change ...func(*Config)) (*testCluster, RuleReads) {
 	b := newTestCluster(t, 3, 3, change...)
-	b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.Rules)})
 	load(b, b.AddTenant("a"))
 	return b, RuleReads{b.members[0].api}
 }

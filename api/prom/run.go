@@ -25,6 +25,9 @@ type execution struct {
 // run computes the response and checks whether it is complete, in as many attempts as strategy.next asks for. The last
 // argument is the query's entry in the list of running queries, and may be nil.
 func (a *API) run(ctx context.Context, s scope, e endpoint, r *http.Request, listed *runningQuery) (*response, completeness, error) {
+	if why := a.cfg.State().HoldReason(); why != "" {
+		return nil, completeness{}, apiError{http.StatusServiceUnavailable, "unavailable", errors.New(why)}
+	}
 	x := &execution{api: a, scope: s, endpoint: e, request: r, listed: listed}
 	defer x.leaveGate()
 	var plan strategy

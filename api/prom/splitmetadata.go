@@ -58,7 +58,7 @@ func (m splitMetadata) reachesOutside(token *clusterpb.TenantToken) bool {
 }
 
 // mayDescribeOthers reports whether a tenant's plain metadata may describe tenants outside the scope. It includes the
-// metadata of shared senders without a token, and of all shared senders before the feature state.SplitMetadata.
+// metadata of shared senders without a token, and of all shared senders before cluster version 10.
 func (m splitMetadata) mayDescribeOthers(t *clusterpb.Tenant) bool {
 	s := m.state.Settings()
 	if m.all || s.GetSplitTenantLabel() == "" {

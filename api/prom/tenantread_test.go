@@ -10,6 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cluster/coverage"
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/cluster/state/statetest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
@@ -80,16 +82,21 @@ func TestACustodianCountsOnlyForItsStores(t *testing.T) {
 	})
 }
 
+// withoutRecoveredEpochs returns a control state of cluster version 5, whose recoveries record only the lost period.
+func withoutRecoveredEpochs(t *testing.T) *statetest.Cluster {
+	return statetest.NewAt(t, 5, func() time.Time { return base.Add(-time.Hour) }, nil)
+}
+
 func TestEveryMemberIsAskedForPeriodsLostInARecovery(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
-		b := newTestCluster(t, 3, 1)
+		b := newTestClusterOf(t, withoutRecoveredEpochs(t), 3, 1)
 		now := ms(time.Hour)
 		stores := func(at int64) map[ring.Store]bool {
 			return coverage.Stores(b.State(), &clusterpb.Tenant{Id: "nowhere"}, ring.Period{Begin: at, End: at})
 		}
 		require.Empty(t, stores(now))
-		b.ApplyAt(now, &clusterpb.RecoverCluster{Node: "n1", Known: 1})
+		b.ApplyAt(now, &clusterpb.RecoverCluster{Node: "n1", Known: 1}, &clusterpb.RaiseVersion{Version: state.NewestVersion})
 		require.Len(t, stores(now-1), 3)
 		require.Empty(t, stores(b.State().Reach()(ring.Period{Begin: now, End: now}).End+1))
 	})
@@ -100,10 +107,10 @@ func TestEveryMemberIsAskedForPeriodsLostInARecovery(t *testing.T) {
 func TestEveryMemberMustAnswerForPeriodsLostInARecovery(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
-		b := newTestCluster(t, 4, 3)
+		b := newTestClusterOf(t, withoutRecoveredEpochs(t), 4, 3)
 		key, ls := b.AddTenant("a"), labels.FromStrings("__name__", "m")
 		old := b.replicas(key, ls)
-		b.write(key, ls, sample{ms(150 * time.Minute), 2})
+		b.write(key, ls, sample{ms(25 * time.Hour), 2}) // before any backlog that the lost period could have accepted
 		b.write(key, ls, sample{ms(0), 1})
 		var fourth *member
 		for _, m := range b.members {
@@ -113,11 +120,10 @@ func TestEveryMemberMustAnswerForPeriodsLostInARecovery(t *testing.T) {
 		}
 		fourth.Stop()
 		asked := func() reply { return old[0].query("a", "m{}") }
-		before := func() reply { return old[0].query("a", "m", "time", fmt.Sprint(base.Add(-150*time.Minute).Unix())) }
-		asked().requireComplete(t)
+		before := func() reply { return old[0].query("a", "m", "time", fmt.Sprint(base.Add(-25*time.Hour).Unix())) }
 		b.ApplyAt(ms(0), &clusterpb.RecoverCluster{
 			Node: old[0].Name, Known: 1, KnownMs: ms(time.Minute),
-		})
+		}, &clusterpb.RaiseVersion{Version: state.NewestVersion})
 		require.Contains(t, asked().requireIncomplete(t), "missing "+fourth.Name)
 		require.Contains(t, before().requireComplete(t), `"2"`, "of that time nothing was lost")
 		fourth.serve(fourth.reader)

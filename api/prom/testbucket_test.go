@@ -16,8 +16,6 @@ import (
 	"github.com/thanos-io/objstore"
 
 	"github.com/muster-metrics/muster/api/history"
-	"github.com/muster-metrics/muster/cluster/state"
-	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/layout"
@@ -115,9 +113,6 @@ func (k *testBucket) cluster(nodes int, addresses string, change ...func(*Config
 func (k *testBucket) clusterWith(nodes int, client *history.Client, change ...func(*Config)) *testCluster {
 	b := newTestClusterAt(k.t, base.Add(-100*oneDay), nodes, 3, append(change, func(c *Config) { c.History = client })...)
 	b.bucket = k
-	if b.State().Version() < state.NewestVersion {
-		b.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion})
-	}
 	return b
 }
 

@@ -22,6 +22,7 @@ import (
 	"github.com/muster-metrics/muster/api/cause"
 	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/cluster/state/statetest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
@@ -115,7 +116,16 @@ func newTestCluster(t testing.TB, n, rf int, change ...func(*Config)) *testClust
 // newTestClusterAt is like newTestCluster, but applies the commands at the given time.
 func newTestClusterAt(t testing.TB, clock time.Time, n, rf int, change ...func(*Config)) *testCluster {
 	t.Helper()
-	b := &testCluster{t: t, Cluster: apitest.New(t, func() time.Time { return clock }, n)}
+	return newTestClusterOf(t, statetest.New(t, func() time.Time { return clock }, nil), n, rf, change...)
+}
+
+// newTestClusterOf is like newTestCluster, but extends the given cluster of one member.
+func newTestClusterOf(t testing.TB, control *statetest.Cluster, n, rf int, change ...func(*Config)) *testCluster {
+	t.Helper()
+	b := &testCluster{t: t, Cluster: apitest.From(t, control)}
+	for i := 2; i <= n; i++ {
+		b.Join(fmt.Sprintf("n%d", i))
+	}
 	b.Apply(&clusterpb.PutRing{
 		Name: "main", Tenants: []string{"*"}, ReplicationFactor: uint32(rf), Slots: 16,
 	})

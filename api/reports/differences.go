@@ -89,11 +89,8 @@ func (d *Differences) own(ctx context.Context, p repair.Period) (out memberDiffe
 // List handles GET /differences.
 func (d *Differences) List(r *http.Request) (any, error) {
 	st := d.cfg.State()
-	switch {
-	case st.Cluster() == nil:
+	if st.Cluster() == nil {
 		return nil, state.ErrNoCluster
-	case !st.Supports(state.Healing):
-		return nil, &state.RefusedError{Refusal: state.Unsafe("", "comparing samples requires cluster version %d, but the cluster is at version %d: the version is raised one minute after every member runs a release that supports it", state.Healing, st.Version())}
 	}
 	p, err := periodOf(r.URL.Query())
 	if err != nil {

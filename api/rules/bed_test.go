@@ -59,7 +59,7 @@ func withBed(t *testing.T, test func(*testing.T, *bed)) {
 		settings.TenantAuth = clusterpb.TenantAuth_AUTH_HEADER
 		b := &bed{Cluster: statetest.New(t, time.Now, settings), Ruler: ruler.New(ruler.Config{}), t: t, statuses: map[ruler.Key]ruler.GroupStatus{}, tokens: map[string]string{}}
 		b.Join("n2")
-		b.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion}, &clusterpb.SetEvaluators{Nodes: []string{"n2"}})
+		b.Apply(&clusterpb.SetEvaluators{Nodes: []string{"n2"}})
 		for _, id := range []string{"a", "b"} {
 			b.Apply(&clusterpb.PutTenant{Id: id, Spec: selfService()})
 			b.addToken(id, id, clusterpb.TokenAccess_ACCESS_RULES)

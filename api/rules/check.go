@@ -80,9 +80,6 @@ func check(st *state.State, tenant, namespace string, raw []byte, from origin) (
 	experimental := st.TenantConfig(st.Tenant(tenant)).ExperimentalFunctions
 	c := &fileChecker{state: st, origin: from, parser: parser.NewParser(parser.Options{EnableExperimentalFunctions: experimental})}
 	c.errors = explainRuleFile(text, err)
-	if err := checkForeignFields(st, file); from != uploadedGroup && err != nil {
-		c.errors = append(c.errors, err)
-	}
 	for i := 0; from != editedFile && i < len(file.Documents); i++ {
 		c.errors = append(c.errors, usertext.Placeholders(file.Documents[i])...)
 	}
@@ -254,9 +251,6 @@ func omitFaulty(templates map[string]string, noun string, errs []error) {
 func (c *fileChecker) checkTemplates(cost rulefile.Cost) (errs []error) {
 	if c.origin != editedFile {
 		errs = cost.UnknownFields
-	}
-	if cost.DefinesTemplates && !c.state.Supports(state.NamedTemplates) {
-		errs = append(errs, fmt.Errorf("define and block need cluster version %d: upgrade all nodes, or write the text in place", state.NamedTemplates))
 	}
 	err := c.charge(func() error {
 		for _, pattern := range cost.Patterns {

@@ -98,15 +98,3 @@ func TestDiffComparesGroups(t *testing.T) {
 	require.Equal(t, [][]string{{"a", "b", "d"}, nil, nil}, lists(Diff(nil, after)))
 	require.Equal(t, [][]string{nil, nil, {"a", "b", "c"}}, lists(Diff(before, nil)))
 }
-
-func TestMimirsFieldsAreStoredOnlyWhenAllNodesCanReadThem(t *testing.T) {
-	for _, text := range []string{"namespace: x", "namespace:", "groups: [{name: g, evaluation_delay: 1m}]"} {
-		c := statetest.New(t, time.Now, nil)
-		c.Apply(&clusterpb.RaiseVersion{Version: 7})
-		_, err := Check(c.State(), "a", "ns", []byte(text))
-		require.ErrorContains(t, err, "needs cluster version 8")
-		c.Apply(&clusterpb.RaiseVersion{Version: 8})
-		_, err = Check(c.State(), "a", "ns", []byte(text))
-		require.NoError(t, err)
-	}
-}

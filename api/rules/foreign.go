@@ -1,25 +1,8 @@
 package rules
 
 import (
-	"fmt"
 	"regexp"
-
-	"github.com/muster-metrics/muster/cluster/ruler/rulefile"
-	"github.com/muster-metrics/muster/cluster/state"
 )
-
-// checkForeignFields returns an error if a file has fields of Mimir or vmalert that some nodes cannot decode.
-func checkForeignFields(st *state.State, file rulefile.File) error {
-	if file.MimirField != "" && !st.Supports(state.MimirRuleFields) {
-		return fmt.Errorf("the field %s needs cluster version %d: upgrade all nodes, or use NAMESPACE=FILE instead of namespace and query_offset instead of evaluation_delay",
-			file.MimirField, state.MimirRuleFields)
-	}
-	if len(file.IgnoredFields) > 0 && !st.Supports(state.IgnoredRuleFields) {
-		return fmt.Errorf("the field %s needs cluster version %d: upgrade all nodes, or remove the field, which has no effect",
-			file.IgnoredFields[0], state.IgnoredRuleFields)
-	}
-	return nil
-}
 
 // metricsQLErrors lists the errors of PromQL's parser for extensions of MetricsQL, the language of VictoriaMetrics.
 var metricsQLErrors = []struct {

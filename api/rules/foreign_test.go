@@ -6,21 +6,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/state/statetest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-func stateOfVersion(t *testing.T, version uint32) *state.State {
-	c := statetest.New(t, time.Now, nil)
-	c.Apply(&clusterpb.RaiseVersion{Version: version})
-	return c.State()
-}
-
 func TestFieldsOfVmalertAreIgnoredOrRefusedByName(t *testing.T) {
 	const plain = "groups: [{name: g, rules: [{record: r, expr: up}]}]"
 	const ignored = "groups: [{name: g, concurrency: 2, type: prometheus, eval_alignment: false, debug: true, rules: [{record: r, expr: up, debug: true, update_entries_limit: 5}]}]"
-	st := stateOfVersion(t, state.NewestVersion)
+	st := statetest.New(t, time.Now, nil).State()
 	before, err := Check(st, "a", "ns", []byte(plain))
 	require.NoError(t, err)
 	require.Empty(t, VmalertWarnings([]*clusterpb.RuleFile{before}))
@@ -46,7 +39,7 @@ func TestFieldsOfVmalertAreIgnoredOrRefusedByName(t *testing.T) {
 }
 
 func TestMetricsQLIsRefusedWithARemedy(t *testing.T) {
-	st := stateOfVersion(t, state.NewestVersion)
+	st := statetest.New(t, time.Now, nil).State()
 	for expr, want := range map[string]string{
 		"range_median(up)":               `"range_median".*function of MetricsQL`,
 		"up default 0":                   "default is MetricsQL",
@@ -64,18 +57,6 @@ func TestMetricsQLIsRefusedWithARemedy(t *testing.T) {
 	} {
 		_, err := Check(st, "a", "ns", []byte("groups: [{name: g, rules: [{record: r, expr: '"+expr+"'}]}]"))
 		require.Regexp(t, want, err, expr)
-	}
-}
-
-func TestFilesThatAnOlderNodeCannotEvaluateNeedVersion10(t *testing.T) {
-	for _, text := range []string{
-		"groups: [{name: g, concurrency: 2}]",
-		`groups: [{name: g, rules: [{alert: A, expr: up, annotations: {a: '{{ define "x" }}a{{ end }}{{ template "x" }}'}}]}]`,
-	} {
-		_, err := Check(stateOfVersion(t, 9), "a", "ns", []byte(text))
-		require.ErrorContains(t, err, "cluster version 10")
-		_, err = Check(stateOfVersion(t, 10), "a", "ns", []byte(text))
-		require.NoError(t, err)
 	}
 }
 

@@ -3,15 +3,16 @@ package rules
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/cluster/state/statetest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
 func TestAllErrorsOfAFileAreListedInOrder(t *testing.T) {
-	_, err := Check(stateOfVersion(t, state.NewestVersion), "a", "ns", []byte(`groups:
+	_, err := Check(statetest.New(t, time.Now, nil).State(), "a", "ns", []byte(`groups:
 - name: one
   eval_delay: 1m
   interval: 1s
@@ -77,7 +78,7 @@ func TestRulesWithOtherResultsThanInVmalertGetOneWarning(t *testing.T) {
 
 func TestAStoredGroupWithVmalertsFieldsDoesNotBlockEdits(t *testing.T) {
 	const text = `groups: [{name: g, rules: [{alert: A, expr: 'up{a="%{A}"}', annotations: {a: '{{ .Expr }}'}}]}]`
-	st := stateOfVersion(t, state.NewestVersion)
+	st := statetest.New(t, time.Now, nil).State()
 	_, err := check(st, "a", "ns", []byte(text), editedFile)
 	require.NoError(t, err)
 	_, err = check(st, "a", "ns", []byte(text), uploadedGroup)

@@ -7,7 +7,6 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
@@ -18,7 +17,7 @@ const countsTwiceWarning = "series that were written with an exported_ tenant or
 // from a Querier that deduplicates replicas but keeps that label.
 func (s *Server) mayCountTwice(ctx context.Context, v tenantView, q storage.ChunkQuerier, req *seriesQuery, inner []*labels.Matcher) (bool, error) {
 	st := s.cfg.State()
-	if s.cfg.HasMarks == nil || !st.Supports(state.ExactNames) || req.skipChunks ||
+	if s.cfg.HasMarks == nil || req.skipChunks ||
 		!slices.Contains(req.drop, st.Settings().GetReplicaLabel()) || slices.Contains(req.drop, exported.Mark) {
 		return false, nil
 	}

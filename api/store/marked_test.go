@@ -6,8 +6,6 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/cluster/state"
-	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/storepb"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/exported"
@@ -17,7 +15,6 @@ func TestAQuerierThatWouldCountAMarkedSeriesTwiceIsWarned(t *testing.T) {
 	b := newTestServer(t, func(c *Config, _ *Data) {
 		c.HasMarks = func(_ tsdb.Key, mint, _ int64) bool { return mint < 50 }
 	})
-	b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.ExactNames)})
 	b.write(b.AddTenant("shop"),
 		at(labels.FromStrings("__name__", "marked", "exported_tenant_id", "x"), 1, 100),
 		at(labels.FromStrings("__name__", "unmarked", "exported_tenant_id", "x", "tenant_id", "y"), 1, 100))

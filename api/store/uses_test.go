@@ -12,8 +12,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/api/metricuse"
-	"github.com/muster-metrics/muster/cluster/state"
-	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/storepb"
 )
 
@@ -23,7 +21,6 @@ func TestASearchAmongMetricNamesIsNoUse(t *testing.T) {
 		uses = metricuse.New(metricuse.Config{State: cfg.State, Now: time.Now, File: filepath.Join(t.TempDir(), "uses.json"), Log: slog.New(slog.DiscardHandler)})
 		cfg.MetricUses = uses
 	})
-	b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.MetricUse)})
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 	require.NoError(t, uses.Run(ended)) // reads the file

@@ -7,7 +7,6 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
@@ -16,7 +15,7 @@ func TestTheStatusOfATenantInvolvesOnlyItsNodes(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newTestCluster(t, 5)
 		key := b.AddTenant("small")
-		b.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion}, &clusterpb.PutTenant{Id: "small", Spec: &clusterpb.TenantSpec{Shards: new(int64(1))}})
+		b.Apply(&clusterpb.PutTenant{Id: "small", Spec: &clusterpb.TenantSpec{Shards: new(int64(1))}})
 		b.write(key, "up", 0, 30)
 		var own []*member
 		for _, m := range b.nodes {

@@ -5,7 +5,6 @@ import (
 	"maps"
 
 	"github.com/muster-metrics/muster/cluster/fanout"
-	"github.com/muster-metrics/muster/cluster/state"
 )
 
 const (
@@ -35,7 +34,7 @@ func (t *Tracker) serve(members *fanout.Group) func(context.Context, message) []
 
 func (t *Tracker) exchange(ctx context.Context, all bool) {
 	request := message{Records: t.export(false), All: all}
-	if (len(request.Records) == 0 && !all) || !t.cfg.State().Supports(state.SampleArrivals) {
+	if (len(request.Records) == 0 && !all) || t.cfg.State().Cluster() == nil {
 		return
 	}
 	began := t.now()

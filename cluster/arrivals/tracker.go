@@ -154,9 +154,6 @@ func (t *Tracker) addWrites() {
 	defer t.mu.Unlock()
 	maps.DeleteFunc(t.records, func(_ string, r Record) bool { return t.isExpired(r, now) })
 	maps.DeleteFunc(t.changed, func(_ string, at time.Time) bool { return time.Since(at) > t.margin })
-	if !st.Supports(state.SampleArrivals) { // older nodes do not report their writes
-		return
-	}
 	for id, w := range recent {
 		if tenant := st.Tenant(id); tenant != nil {
 			t.update(id, tenant.GetIncarnation(), func(r *Record) { r.add(w, now, t.margin) })

@@ -12,7 +12,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/state/statetest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
@@ -29,7 +28,7 @@ type bed struct {
 func withBed(t *testing.T, test func(*testing.T, *bed)) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := &bed{t: t, control: statetest.New(t, time.Now, nil), dir: t.TempDir()}
-		b.control.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion}, &clusterpb.PutTenant{Id: "a"})
+		b.control.Apply(&clusterpb.PutTenant{Id: "a"})
 		b.reader = b.start("reader", nil)
 		b.writer = b.start("writer", b.start("between", b.reader))
 		test(t, b)

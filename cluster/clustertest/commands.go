@@ -54,7 +54,7 @@ func Removal(name string) *clusterpb.Command {
 // InitCommand returns a command that creates a cluster whose only member is n1.
 func InitCommand() *clusterpb.Command {
 	return &clusterpb.Command{Change: &clusterpb.Command_Init{Init: &clusterpb.InitCluster{
-		Name: "prod", Id: "00112233445566778899aabbccddeeff", Slots: 64,
+		Name: "prod", Id: "00112233445566778899aabbccddeeff", Slots: 64, ClusterVersion: state.NewestVersion,
 		Member:  &clusterpb.Member{Name: "n1", Address: "127.0.0.1:1", KeyHash: bytes.Repeat([]byte{1}, 32)},
 		StoreId: bytes.Repeat([]byte{2}, 16),
 	}}}

@@ -60,7 +60,7 @@ func openDisk(t *testing.T, dir string) *rawDisk {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = store.Close() })
-	st, err := store.ReplayRecorded(state.Versions{Oldest: 1, Newest: 1}, raftdir.ApplyFuncOf(state.Versions{Oldest: 1, Newest: 1}))
+	st, err := store.ReplayRecorded(state.Versions{Oldest: 1, Newest: state.NewestVersion}, raftdir.ApplyFuncOf(state.Versions{Oldest: 1, Newest: state.NewestVersion}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -117,7 +117,7 @@ func (d *rawDisk) crashed() *state.State {
 		d.t.Fatal(err)
 	}
 	defer store.Close()
-	st, err := store.ReplayRecorded(state.Versions{Oldest: 1, Newest: 1}, raftdir.ApplyFuncOf(state.Versions{Oldest: 1, Newest: 1}))
+	st, err := store.ReplayRecorded(state.Versions{Oldest: 1, Newest: state.NewestVersion}, raftdir.ApplyFuncOf(state.Versions{Oldest: 1, Newest: state.NewestVersion}))
 	if err != nil {
 		d.t.Fatal(err)
 	}

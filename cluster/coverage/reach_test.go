@@ -14,7 +14,7 @@ import (
 
 func TestAWideWindowCountsUntilAllMembersHaveAppliedItsEnd(t *testing.T) {
 	now := time.Now()
-	b := statetest.New(t, func() time.Time { return now }, nil)
+	b := statetest.NewAt(t, 5, func() time.Time { return now }, nil)
 	setWindow := func(days int64) {
 		b.Apply(&clusterpb.PutTenant{Id: "importer", Spec: &clusterpb.TenantSpec{OutOfOrderWindowMs: new(days * state.Day)}})
 	}

@@ -24,7 +24,6 @@ func newRecovery(t *testing.T) *recovery {
 	r := &recovery{t: t, now: time.Now()}
 	r.Cluster = statetest.New(t, r.clock, nil)
 	r.Join("n2")
-	r.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion})
 	r.Apply(&clusterpb.Expire{TombstonesThrough: new(r.State().Revision())})
 	return r
 }

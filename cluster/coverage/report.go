@@ -50,7 +50,7 @@ func ReportPart(st *state.State, now int64, parts int, gapsOf func(*clusterpb.Te
 			for _, g := range gaps {
 				end := reach(g.Period).End
 				k := key{id, retention > 0 && end < now-retention, g}
-				if (k.expired || g.Level == Fetched) && (end < state.UnshippedFrom(st, t, now) || !st.Supports(state.BucketLosses)) {
+				if (k.expired || g.Level == Fetched) && end < state.UnshippedFrom(st, t, now) {
 					continue
 				}
 				if known[k] == nil {

@@ -60,5 +60,5 @@ func TestAReportIsSmallAndCoversEveryGap(t *testing.T) {
 			return true
 		})
 	}
-	require.Empty(t, Report(c.State(), now+16*state.Day, func(*clusterpb.Tenant) []Gap { return at(5) }), "expired gaps")
+	require.Empty(t, Report(c.State(), now+17*state.Day, func(*clusterpb.Tenant) []Gap { return at(5) }), "expired gaps")
 }

@@ -7,7 +7,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/state/statetest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
@@ -23,7 +22,7 @@ func TestTheHistoryOfADeletedRingIsCopiedOutOfItsZone(t *testing.T) {
 		}
 		b.Apply(&clusterpb.UpdateMember{Name: name, Zone: &zone})
 	}
-	b.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion}, &clusterpb.PutTenant{Id: "a"},
+	b.Apply(&clusterpb.PutTenant{Id: "a"},
 		&clusterpb.PutRing{Name: "old", Tenants: []string{"b"}, ReplicationFactor: 3, Slots: 1, Nodes: []string{"n1", "n2", "n3"}})
 	id, epoch := b.State().Ring("old").Spec.GetId(), &ring.Span{Replicas: ring.SetOf(1, 2, 3), Quorum: 2, Slots: []int{0}, Closed: b.State().Revision()}
 	targets := func() []ring.Store {

@@ -39,7 +39,6 @@ func onCluster(t *testing.T, f func(t *testing.T, b *testCluster)) {
 func TestARemovedNodeCutsItsHeads(t *testing.T) {
 	onCluster(t, func(t *testing.T, b *testCluster) {
 		n3 := b.nodes["n3"]
-		b.upgrade()
 		for _, samples := range []uint64{4, 5} {
 			if samples == 4 {
 				b.write(n3)
@@ -85,7 +84,6 @@ func TestTheProgressSaysWhatItWaitsFor(t *testing.T) {
 			{"for appends that began before revision", func() { announced = 1 << 60 }},
 			{"blocks are not in the bucket", func() { b.now = b.now.Add(time.Hour) }},
 			{"no route to host (failing since " + base.Format(time.RFC3339) + ")", func() { bucket.err, bucket.safe = nil, true }},
-			{"for cluster version 5", b.upgrade},
 		} {
 			b.leaver.step(t.Context())
 			require.Contains(t, b.progress(), step.say)
@@ -98,13 +96,21 @@ func TestTheProgressSaysWhatItWaitsFor(t *testing.T) {
 	})
 }
 
+func TestTheBucketIsNotEnoughForANodeWithoutABucket(t *testing.T) {
+	onCluster(t, func(t *testing.T, b *testCluster) {
+		b.write(b.nodes["n3"])
+		b.Apply(&clusterpb.BeginRemoval{Name: "n3", BucketIsEnough: true})
+		b.leaver.step(t.Context())
+		require.True(t, b.emptied(), b.progress())
+		require.False(t, b.State().BucketIsEnough(3), "the removal waits for the copying")
+	})
+}
+
 func TestNoBackfillIsNeededIfTheBucketIsEnough(t *testing.T) {
 	onCluster(t, func(t *testing.T, b *testCluster) {
 		b.write(b.nodes["n3"])
 		b.remove()
 		b.Apply(&clusterpb.BeginRemoval{Name: "n3", BucketIsEnough: true})
-		b.leaver.step(t.Context())
-		require.False(t, b.emptied(), "this node has no bucket")
 		bucket := &fakeBucket{}
 		b.cfg.Bucket = bucket
 		b.leaver = NewEvacuator(b.cfg)
@@ -121,7 +127,6 @@ func TestARemovalWaitsForTheUploadAndTheBackfillOfAdoptedBlocks(t *testing.T) {
 	onCluster(t, func(t *testing.T, b *testCluster) {
 		blocks := b.handOver(b.nodes["n2"], b.nodes["n3"])
 		b.Apply(&clusterpb.EmptyStore{Store: 2}, &clusterpb.RemoveMember{Name: "n2"})
-		b.upgrade()
 		bucket := &fakeBucket{safe: true, lacks: blocks[0].ULID}
 		b.cfg.Bucket = bucket
 		b.leaver = NewEvacuator(b.cfg)
@@ -140,7 +145,6 @@ func TestARemovalWaitsForTheUploadAndTheBackfillOfAdoptedBlocks(t *testing.T) {
 // The node is removed before it receives the response to its last command.
 func TestARemovedNodeReportsNoFailure(t *testing.T) {
 	onCluster(t, func(t *testing.T, b *testCluster) {
-		b.upgrade()
 		var log bytes.Buffer
 		b.cfg.Log = slog.New(slog.NewTextHandler(&log, nil))
 		b.cfg.Propose = func(ctx context.Context, cmd *clusterpb.Command) (*clusterpb.ProposeResponse, error) {
@@ -174,7 +178,6 @@ func TestACancelledRemovalEndsTheCustody(t *testing.T) {
 	onCluster(t, func(t *testing.T, b *testCluster) {
 		taker := b.nodes["n2"].taker
 		b.handOver(b.nodes["n3"], b.nodes["n2"])
-		require.NoError(t, taker.RemoveExpired(t.Context()))
 		require.Len(t, taker.Answering(), 1)
 		b.Apply(&clusterpb.BeginRemoval{Name: "n3", Cancel: true})
 		require.Empty(t, taker.Answering())
@@ -195,10 +198,7 @@ func TestAnUnfinishedTransferIsGivenUp(t *testing.T) {
 		dir := filepath.Join(n2.dir, "adopted", adopted.StoreID(n3.ID).String())
 		require.NoError(t, os.Remove(filepath.Join(dir, "seal.json")))
 		require.NoError(t, n2.adopted.Open())
-		require.NoError(t, n2.taker.RemoveExpired(t.Context()))
 		require.Empty(t, n2.taker.Answering())
-		require.Len(t, b.State().StoresKeptBy(2), 1, "a rollback continues the transfer")
-		b.upgrade()
 		for range 2 {
 			require.NoError(t, n2.taker.RemoveExpired(t.Context()))
 		}

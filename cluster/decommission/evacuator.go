@@ -219,9 +219,6 @@ func (l *Evacuator) emptyStore(ctx context.Context, st *state.State, own *cluste
 	if kept := st.StoresKeptBy(ring.Store(own.GetNumber())); len(kept) > 0 {
 		return waitingError("for the copying of the blocks that it keeps for " + kept[0].GetNode())
 	}
-	if bucketIsEnough := shipped && st.Member(l.cfg.Node).GetDeparture().GetBucketIsEnough(); !bucketIsEnough && !st.Supports(state.Copying) {
-		return waitingError(fmt.Sprintf("for cluster version %d", state.Copying))
-	}
 	l.setProgress("notifying the leader", "store %d is empty", own.GetNumber())
 	return propose(ctx, l.cfg.Propose, l.cfg.State(), &clusterpb.Command{Change: &clusterpb.Command_EmptyStore{
 		EmptyStore: &clusterpb.EmptyStore{Store: own.GetNumber(), InBucket: shipped},

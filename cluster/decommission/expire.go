@@ -82,7 +82,7 @@ func retentionOf(st *state.State, key tsdb.Key, diskFull bool) (keep time.Durati
 // endCustody proposes that this node stop keeping a departed node's store, if the members have
 // copied the store or if this node never received it completely.
 func (t *Custodian) endCustody(ctx context.Context, st *state.State, s *clusterpb.Store, own ring.Store) error {
-	if t.cfg.Propose == nil || !st.Supports(state.Copying) {
+	if t.cfg.Propose == nil {
 		return nil
 	}
 	number := ring.Store(s.GetNumber())

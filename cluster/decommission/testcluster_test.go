@@ -11,7 +11,6 @@ import (
 	"go.uber.org/goleak"
 	"google.golang.org/grpc"
 
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 	"github.com/muster-metrics/muster/tsdb"
@@ -93,11 +92,6 @@ func (b *testCluster) health() (out []*clusterpb.Health) {
 		out = append(out, &clusterpb.Health{Report: &clusterpb.Report{Node: m.GetName(), KeptStores: b.nodes[m.GetName()].taker.KeptStores()}, LastContactMs: 10})
 	}
 	return out
-}
-
-func (b *testCluster) upgrade() {
-	b.t.Helper()
-	b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.Copying)})
 }
 
 // handOver starts a node's removal and hands its blocks to another node to keep, as an older

@@ -149,12 +149,8 @@ func (f *Formation) PrepareInit(r InitRequest) (*NewCluster, *clusterpb.Command,
 	if r.Settings == nil {
 		r.Settings = state.DefaultSettings()
 	}
-	if f.Raft.FSM.Versions.Newest >= uint32(state.History) {
-		r.Settings.History = cmp.Or(r.Settings.GetHistory(), state.HistoryManage)
-	}
-	if f.Raft.FSM.Versions.Newest >= uint32(state.SampleArrivals) {
-		state.SetInitialSampleWait(r.Settings)
-	}
+	r.Settings.History = cmp.Or(r.Settings.GetHistory(), state.HistoryManage)
+	state.SetInitialSampleWait(r.Settings)
 	if f.Raft.FSM.Versions.Newest >= uint32(state.SafeDefaults) {
 		state.SetSafeDefaults(r.Settings, f.trustedNetworks(r, state.LoopbackNetworks()))
 	}
@@ -174,7 +170,7 @@ func (f *Formation) PrepareInit(r InitRequest) (*NewCluster, *clusterpb.Command,
 			Name: made.result.Name, Id: id, CaCertificates: made.Ca.Bundle().PEM(),
 			Member: made.member, StoreId: f.StoreID[:], Tokens: made.tokens,
 			Settings: r.Settings, ReplicationFactor: r.ReplicationFactor, Slots: r.Slots,
-			ClusterVersion: f.Raft.FSM.Versions.Newest, AutoShards: f.Raft.FSM.Versions.Newest >= uint32(state.Shards),
+			ClusterVersion: f.Raft.FSM.Versions.Newest, AutoShards: true,
 		}},
 	}
 	if _, res := state.EmptyState().Apply(1, cmd); res.Refusal != nil {

@@ -189,7 +189,7 @@ func (f *Formation) AskToJoin(ctx context.Context, r JoinRequest, token pki.Toke
 		cluster = creds.Identity.Cluster // the node joined earlier but never received a control state, so take the cluster ID from its certificate
 	}
 	answer, err := clusterpb.NewJoinClient(conn).Join(ctx, &clusterpb.JoinRequest{
-		ClusterVersionMin: f.Raft.FSM.Versions.Oldest, ClusterVersionMax: f.Raft.FSM.Versions.Newest,
+		ClusterVersionMin: state.ServedVersion, ClusterVersionMax: f.Raft.FSM.Versions.Newest,
 		Token: token.Text(), Csr: csr, Name: me.GetName(), Address: me.GetAddress(), Zone: me.GetZone(),
 		HeldClusterId: cluster, HeldIncarnation: held.GetIncarnation(), HeldRevision: revision, ResetControlState: r.ResetControlState,
 		StoreId: f.StoreID[:], Replace: r.Replace, Version: f.Version, Weight: r.Weight,

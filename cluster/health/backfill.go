@@ -11,9 +11,8 @@ import (
 )
 
 const (
-	copyingNeedsUpgrade = "copying samples requires cluster version 5: upgrade all nodes, including the nodes being removed"
-	unfinishedCopying   = " has not finished copying"
-	ownGap              = " has lost samples and has not repaired them yet"
+	unfinishedCopying = " has not finished copying"
+	ownGap            = " has lost samples and has not repaired them yet"
 )
 
 // StillNeeded returns the reasons why a departing store's samples must be kept. A store is
@@ -21,9 +20,6 @@ const (
 // result is empty once the remaining members have copied all its samples, including the samples of
 // deleted tenants that can be restored. The now argument is the cluster time in Unix milliseconds.
 func StillNeeded(s *state.State, store ring.Store, healths []*clusterpb.Health, now int64) (reasons []string) {
-	if !s.Supports(state.Copying) {
-		return []string{copyingNeedsUpgrade}
-	}
 	copies, planner := reportedCopies(s, healths, AbsentOrDraining(healths)).remaining(s), coverage.NewPlanner(s, now)
 	type key struct {
 		tenant string

@@ -23,7 +23,6 @@ type custodianCluster struct {
 func newKeepers(t testing.TB, rf uint32, nodes ...string) *custodianCluster {
 	k := &custodianCluster{history: newHistory(t), lacks: map[ring.Store]map[uint32]int64{}}
 	k.do(initCommand(nodes[0], rf))
-	k.do(&clusterpb.RaiseVersion{Version: state.NewestVersion})
 	k.add(nodes[1:]...)
 	k.do(&clusterpb.PutTenant{Id: "acme", Spec: &clusterpb.TenantSpec{RetentionMs: new(int64)}})
 	return k

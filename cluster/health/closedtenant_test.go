@@ -7,7 +7,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
@@ -26,7 +25,7 @@ func TestATenantThatHeartbeatsCannotNameIsNotHealthy(t *testing.T) {
 		"it names all it knows": {others: maxClosedCauses - 2, olderRelease: true, exact: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			k := keepersAt(t, 3, state.NewestVersion, 3)
+			k := keepersAt(t, 3, 3)
 			for _, id := range []string{"open", "z"} {
 				k.do(&clusterpb.PutTenant{Id: id})
 			}

@@ -51,7 +51,7 @@ func RemovalProgress(s *state.State, name string, healths []*clusterpb.Health, n
 	h := Of(healths, name)
 	r.Progress = h.GetReport().GetRemovalProgress()
 	emptied := s.Store(st).GetEmptied() != 0
-	if emptied && !s.BucketIsEnough(st) && s.Supports(state.Copying) { // before cluster version 5 there is no copying to wait for; another member keeps the blocks
+	if emptied && !s.BucketIsEnough(st) {
 		r.WaitsFor = StillNeeded(s, st, healths, now)
 	}
 	switch {
@@ -68,8 +68,6 @@ func RemovalProgress(s *state.State, name string, healths []*clusterpb.Health, n
 		r.Stage = StageEmptying
 		if why := AbsentOrDraining(healths)(m); why != "" {
 			r.WaitsFor = []string{name + " " + why}
-		} else if !s.Supports(state.Copying) && !m.GetDeparture().GetBucketIsEnough() {
-			r.WaitsFor = []string{copyingNeedsUpgrade}
 		}
 	case len(r.WaitsFor) > 0:
 		r.Stage, r.Progress = StageEmptying, "other nodes are copying its samples"

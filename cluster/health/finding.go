@@ -161,7 +161,7 @@ func (c *Coverage) add(tenant, class string, within ring.Period, f *fault, unpro
 	}
 	kind, deleted := f.kind, c.st.Tenant(tenant) == nil
 	fetches := func(s ring.Store) bool { return c.willRepair(storePeriod{s, period}, unprovable) }
-	if copying := f.copying && c.st.Supports(state.Copying); kind == Repairing && !copying && !slices.ContainsFunc(f.stores, fetches) {
+	if kind == Repairing && !f.copying && !slices.ContainsFunc(f.stores, fetches) {
 		kind = Short
 	}
 	i := slices.IndexFunc(c.Findings, func(old *Finding) bool { return old.Kind == kind && old.ring == f.part.Ring && old.deleted == deleted })
@@ -204,12 +204,10 @@ func (c *Coverage) lossOf(p coverage.Part, class string, s lostStore) *clusterpb
 
 // willRepair reports whether a store will fetch at least some of its missing samples in a period.
 func (c *Coverage) willRepair(gap storePeriod, unprovable []storePeriod) bool {
-	return c.st.Supports(state.Healing) && c.st.Holder(gap.store) != nil && !slices.ContainsFunc(unprovable, func(p storePeriod) bool { return p.store == gap.store && p.Begin <= gap.Begin && gap.End <= p.End })
+	return c.st.Holder(gap.store) != nil && !slices.ContainsFunc(unprovable, func(p storePeriod) bool { return p.store == gap.store && p.Begin <= gap.Begin && gap.End <= p.End })
 }
 
-// IsProblem reports whether the finding makes the cluster unhealthy. Data loss does, even if the
-// cluster version is too old to let an operator accept the loss. Being unhealthy for that reason
-// cannot block an upgrade, because only a finding of kind Repairing prevents a drain.
+// IsProblem reports whether the finding makes the cluster unhealthy.
 func (f *Finding) IsProblem() bool { return f.Kind >= Repairing }
 
 // String describes the finding in one line.
@@ -228,9 +226,6 @@ func (f *Finding) String() string {
 	case Short:
 	case Accepted:
 		return fmt.Sprintf("%s may be incomplete, and query results carry a warning: the data loss on %s was accepted", samples, stores)
-	}
-	if !f.st.Supports(state.Copying) {
-		return fmt.Sprintf("%s are under-replicated and cannot be repaired before cluster version %d (missing: %s)", samples, state.Copying, stores)
 	}
 	return fmt.Sprintf("%s are under-replicated and cannot be repaired (missing: %s)", samples, stores)
 }
@@ -266,7 +261,7 @@ func (f *Finding) storeNames() string {
 			names = append(names, "stores that are no longer recorded in the control state")
 		case f.st.Holder(n) != nil:
 			names = append(names, s.GetNode())
-		case s.GetLost() == 0 && (s.GetInBucket() && !f.st.Supports(state.Copying) || s.GetBucketIsEnough() || len(s.GetCustodians()) > 0):
+		case s.GetLost() == 0 && (s.GetBucketIsEnough() || len(s.GetCustodians()) > 0):
 			names = append(names, fmt.Sprintf("the former store of %s (%s)", s.GetNode(), f.st.StoreLocation(n)))
 		case f.st.Lost(n):
 			names = append(names, "the lost data directory of "+s.GetNode())

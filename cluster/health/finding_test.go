@@ -21,10 +21,9 @@ func problemsOf(c *Coverage) (out []string) {
 	return out
 }
 
-func keepersAt(t *testing.T, rf, version uint32, nodes int) *custodianCluster {
+func keepersAt(t *testing.T, rf uint32, nodes int) *custodianCluster {
 	k := &custodianCluster{history: newHistory(t), lacks: map[ring.Store]map[uint32]int64{}}
 	k.do(initCommand("n1", rf))
-	k.do(&clusterpb.RaiseVersion{Version: version})
 	for i := 2; i <= nodes; i++ {
 		k.add(fmt.Sprint("n", i))
 	}
@@ -46,7 +45,7 @@ func (k *custodianCluster) withGaps(gaps map[string][]ring.Period) []*clusterpb.
 func TestAnOldEpochDoesNotHideARebuild(t *testing.T) {
 	for _, rf := range []uint32{3, 1} {
 		t.Run(fmt.Sprint("first RF ", rf), func(t *testing.T) {
-			k := keepersAt(t, rf, state.NewestVersion, 3)
+			k := keepersAt(t, rf, 3)
 			if rf != 3 {
 				k.do(&clusterpb.PutRing{Name: state.DefaultRing, Tenants: []string{"*"}, ReplicationFactor: 3})
 				k.spread(state.DefaultRing)
@@ -65,7 +64,7 @@ func TestAnOldEpochDoesNotHideARebuild(t *testing.T) {
 // Nodes n1 and n2 lose one hour of samples, and an operator accepts the loss. Five days later n1's
 // disk is replaced, and the loss of the same hour is accepted again.
 func TestAnAcceptedHourDoesNotHideARebuild(t *testing.T) {
-	k := keepersAt(t, 3, state.NewestVersion, 3)
+	k := keepersAt(t, 3, 3)
 	k.do(&clusterpb.PutTenant{Id: "acme"})
 	k.now += 3 * state.Day
 	old := []ring.Period{{Begin: k.now - hour, End: k.now}}
@@ -82,46 +81,10 @@ func TestAnAcceptedHourDoesNotHideARebuild(t *testing.T) {
 	require.NotEmpty(t, problemsOf(c), "HEALTHY before the rebuild of eight days has begun: %v", c.Findings)
 }
 
-// A cluster on release 0.3.0 has rebuilt a lost disk's data on n1. Because one ring has only two
-// replicas, the rebuilt copy is marked as incomplete for all earlier times, and 0.3.0 never repeats a
-// rebuild. After n3 is upgraded and becomes the leader, it must still allow draining n1 for its
-// upgrade.
-func TestAnOldCustodianDoesNotBlockTheUpgrade(t *testing.T) {
-	k := keepersAt(t, 3, uint32(state.Healing), 3)
-	k.do(&clusterpb.PutRing{Name: "two", Tenants: []string{"b"}, ReplicationFactor: 2, Slots: 4})
-	k.spread("two")
-	k.now += 2 * state.Day
-	k.do(&clusterpb.PutTenant{Id: "a"})
-	k.do(&clusterpb.PutTenant{Id: "b"})
-	k.now += 2 * state.Day
-	lost, keeper := k.state.Member("n2").GetStore(), k.state.Member("n1").GetStore()
-	k.replace("n2")
-	k.spread(state.DefaultRing)
-	k.spread("two")
-	k.do(&clusterpb.SetCustodians{Store: lost, Custodians: []uint32{keeper}})
-	k.lacks[state.StoreOf(lost)] = map[uint32]int64{keeper: k.now}
-	k.now += 2 * state.Day
-	all := k.healths()
-	for _, h := range all[:2] {
-		h.Report.ClusterVersionMax = uint32(state.Healing)
-	}
-	c := CoverageOf(k.state, all, k.now)
-	if f := c.repairNeeding(k.state.Member("n1")); f != nil {
-		t.Errorf("the custodian cannot be drained for its upgrade: %s", f)
-	}
-	for _, m := range k.state.Members() {
-		require.Nil(t, RepairNeeding(k.state, all, m, k.now), "%s cannot be drained for its upgrade", m.GetName())
-	}
-	require.Empty(t, c.Of(Repairing, Unavailable))
-	// The ring with two replicas has lost samples, so its queries fail with 503.
-	require.Len(t, problemsOf(c), 1)
-	require.Equal(t, []string{"b"}, c.Of(Lost)[0].Tenants)
-}
-
 // An operator has accepted a data loss on n1 and n2. Node n1 is then removed gracefully, and its
 // surviving samples are copied to other stores. The loss must still count as accepted.
 func TestAnAcceptanceSurvivesAnOrderlyRemoval(t *testing.T) {
-	k := keepersAt(t, 3, state.NewestVersion, 4)
+	k := keepersAt(t, 3, 4)
 	k.do(&clusterpb.PutTenant{Id: "acme"})
 	k.now += 3 * state.Day
 	gap := []ring.Period{{Begin: k.now - hour, End: k.now}}
@@ -143,7 +106,7 @@ func TestAnAcceptanceSurvivesAnOrderlyRemoval(t *testing.T) {
 // Thirty tenants with UUID-length IDs each lose a block on the node that has the only replica.
 // Another tenant has lost nothing and must not be reported as affected.
 func TestManyGapsDoNotNameAnotherTenant(t *testing.T) {
-	k := keepersAt(t, 1, state.NewestVersion, 1)
+	k := keepersAt(t, 1, 1)
 	for i := range 30 {
 		k.do(&clusterpb.PutTenant{Id: fmt.Sprintf("%036d", i)})
 	}

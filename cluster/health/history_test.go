@@ -105,7 +105,7 @@ func initCommand(node string, rf uint32) *clusterpb.InitCluster {
 	add := joining(node, node+"/a", false)
 	return &clusterpb.InitCluster{
 		Name: "test", Id: strings.Repeat("0f", 16), CaCertificates: []byte("pem"),
-		Member: add.GetMember(), StoreId: add.GetStoreId(), ReplicationFactor: rf, Slots: 8,
+		Member: add.GetMember(), StoreId: add.GetStoreId(), ReplicationFactor: rf, Slots: 8, ClusterVersion: state.NewestVersion,
 	}
 }
 

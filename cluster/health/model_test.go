@@ -59,7 +59,6 @@ func newModel(t *testing.T, seed uint64) *model {
 	rf := []uint32{1, 2, 3, 5}[seed%4]
 	m := &model{history: newHistory(t), random: rand.New(rand.NewPCG(seed, 0)), disks: map[ring.Store]*content{}, names: 1, shards: seed/4%2 == 1}
 	m.do(initCommand("n1", rf))
-	m.do(&clusterpb.RaiseVersion{Version: state.NewestVersion})
 	for range max(int(rf), 3) - 1 + m.random.IntN(3) {
 		m.addNode()
 	}
@@ -246,7 +245,7 @@ func (m *model) answersWith(of ring.Store, s sample) bool { return m.isUp(of) &&
 
 // view returns the coverage.View that a query would build from the running nodes' responses.
 func (m *model) view(tenant string) coverage.View {
-	reach, known := m.state.Reach(), map[ring.Store][]coverage.Copy{}
+	reach, known := m.state.ReachOf(m.state.TenantWithData(tenant)), map[ring.Store][]coverage.Copy{}
 	return coverage.View{State: m.state, Now: m.now, Tenant: tenant, Copies: func(of ring.Store) []coverage.Copy {
 		if known[of] != nil || m.state.Holder(of) == nil {
 			return known[of]

@@ -16,7 +16,6 @@ func TestTheAcceptedLossOfARecoveryCoversLaterTenants(t *testing.T) {
 	clock := func() time.Time { return now }
 	c := statetest.New(t, clock, nil)
 	c.Join("n2")
-	c.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion})
 	c.PutTenant("first")
 	// An earlier loss makes the status judge the only tenant individually.
 	c.Apply(&clusterpb.AcceptLoss{Losses: []*clusterpb.AcceptedLoss{{Tenant: "first", Store: 1}}})

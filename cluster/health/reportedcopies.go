@@ -69,11 +69,10 @@ func reportedCopies(s *state.State, healths []*clusterpb.Health, absent state.Ab
 			if m == nil {
 				continue
 			}
-			// If a member should keep a copy of this store's data but reports none, assume that it has no copy
-			// yet, unless its release is too old to report copies.
+			// If a member should keep a copy of this store's data but reports none, assume that it has no copy yet.
 			r := reports[m.GetName()]
 			k := keptStore(r, st.GetNumber(), st.GetCustody()[i])
-			if silent := absent(m) != ""; k != nil || silent || r.GetClusterVersionMax() < uint32(state.SpareCopies) {
+			if silent := absent(m) != ""; k != nil || silent {
 				c.add(of, reportedCopy{state.StoreOf(n), silent, keptGaps(k), nil, closedSetOf(r)})
 			}
 		}

@@ -40,7 +40,6 @@ func TestEachTenantNeedsAStoreForItsOwnRetention(t *testing.T) {
 	counts := map[int]bool{}
 	for range 100 {
 		k := &custodianCluster{history: newCluster(t, 3, 3)}
-		k.do(&clusterpb.RaiseVersion{Version: state.NewestVersion})
 		for i := range 4 {
 			k.do(&clusterpb.PutTenant{Id: fmt.Sprint("t", i), Spec: &clusterpb.TenantSpec{RetentionMs: new((1 + r.Int64N(40)) * state.Day)}})
 		}

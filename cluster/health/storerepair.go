@@ -42,9 +42,6 @@ type StoreRepair struct {
 // StoreRepairs lists the nodes whose stores are missing samples, according to the nodes' own
 // reports and the reports of the members that failed to send them samples.
 func StoreRepairs(s *state.State, healths []*clusterpb.Health) []StoreRepair {
-	if !s.Supports(state.Healing) {
-		return nil // this cluster version has no repair; all replicas are compared with each other once the version is raised
-	}
 	silent := NotHeardFor(healths, ContactTimeout(healths...))
 	missed := map[string]int64{}
 	for _, h := range healths {
@@ -83,7 +80,7 @@ func StoreRepairs(s *state.State, healths []*clusterpb.Health) []StoreRepair {
 // writes, or "" if nothing blocks them. Epochs must be closed before they can be copied.
 func copyingObstacle(s *state.State, m *clusterpb.Member, healths []*clusterpb.Health) string {
 	for _, store := range s.Stores() {
-		if n := state.StoreOf(store.GetNumber()); store.GetNode() == m.GetName() && s.Lost(n) && s.Supports(state.Copying) {
+		if n := state.StoreOf(store.GetNumber()); store.GetNode() == m.GetName() && s.Lost(n) {
 			if waits := unannouncedStores(s, s.AllRings(), n, healths); len(waits) > 0 {
 				return waits[0]
 			}

@@ -9,11 +9,9 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// healing returns a cluster at the given cluster version, and a health report for each
-// of its nodes.
-func healing(t *testing.T, nodes int, version state.Feature) (*history, []*clusterpb.Health) {
+// healing returns a cluster, and a health report for each of its nodes.
+func healing(t *testing.T, nodes int) (*history, []*clusterpb.Health) {
 	h := newCluster(t, 3, nodes)
-	h.do(&clusterpb.RaiseVersion{Version: uint32(version)})
 	var healths []*clusterpb.Health
 	for _, m := range h.state.Members() {
 		healths = append(healths, &clusterpb.Health{Role: state.RoleNonVoter, Report: &clusterpb.Report{Node: m.GetName(), Applied: 1 << 40}})
@@ -51,7 +49,7 @@ func TestRepairsAreToldInOneLine(t *testing.T) {
 			all[0].Report.MissedStores = h.missed("n3", 2)
 		},
 	} {
-		h, all := healing(t, 3, state.Healing)
+		h, all := healing(t, 3)
 		spoil(h, all)
 		var texts []string
 		for _, r := range StoreRepairs(h.state, all) {
@@ -66,7 +64,7 @@ func TestRepairsAreToldInOneLine(t *testing.T) {
 // TestRepairsOfOthersDelayADeparture checks that drains and removals wait for repairs on other
 // nodes, because the departing node may hold one of the last two copies.
 func TestRepairsOfOthersDelayADeparture(t *testing.T) {
-	h, all := healing(t, 4, state.Healing)
+	h, all := healing(t, 4)
 	h.do(&clusterpb.DrainMember{Name: "n2"})
 	h.do(&clusterpb.BeginRemoval{Name: "n4"})
 	h.spread(state.DefaultRing)
@@ -100,16 +98,5 @@ func TestRepairsOfOthersDelayADeparture(t *testing.T) {
 	h.do(&clusterpb.DrainMember{Name: "n1"})
 	if d := DrainProgress(h.state, "n1", all, h.now); slices.ContainsFunc(d.WaitsFor, func(w string) bool { return strings.Contains(w, "is missing") }) {
 		t.Errorf("n1 waits for itself: %+v", d)
-	}
-}
-
-// TestNobodyWaitsForRepairsBeforeAllNodesSupportThem covers a rolling upgrade: upgraded nodes
-// already record missed writes, but no node repairs them yet.
-func TestNobodyWaitsForRepairsBeforeAllNodesSupportThem(t *testing.T) {
-	h, all := healing(t, 3, state.Healing-1)
-	h.do(&clusterpb.DrainMember{Name: "n2"})
-	all[0].Report.MissedStores = h.missed("n3", 2)
-	if d := DrainProgress(h.state, "n2", all, h.now); len(d.WaitsFor)+len(d.Repairs)+len(StoreRepairs(h.state, all)) != 0 {
-		t.Errorf("%+v", d)
 	}
 }

@@ -25,7 +25,7 @@ func (k *custodianCluster) expireRound(all []*clusterpb.Health, lagMs int64) {
 }
 
 func TestBucketLossSurvivesTheRemovalOfTheDamagedNode(t *testing.T) {
-	k := keepersAt(t, 1, state.NewestVersion, 2)
+	k := keepersAt(t, 1, 2)
 	k.do(&clusterpb.PutTenant{Id: "acme"})
 	k.now += 100 * state.Day
 	require.True(t, k.recordUploads())

@@ -16,7 +16,7 @@ import (
 // until its epochs expire, and missing samples may be restored until they expire, their loss is accepted, or a
 // repair has found that a power cut destroyed them.
 func Uploads(s *state.State, healths []*clusterpb.Health, now, forgetBefore int64) *clusterpb.RecordUploads {
-	if !s.Supports(state.BucketLosses) || !slices.ContainsFunc(healths, func(h *clusterpb.Health) bool { return h.GetReport().GetHasBucket() }) {
+	if !slices.ContainsFunc(healths, func(h *clusterpb.Health) bool { return h.GetReport().GetHasBucket() }) {
 		return nil
 	}
 	absent, forgotten := NotHeardFor(healths, ContactTimeout(healths...)), s.Reach()(ring.Period{End: forgetBefore})

@@ -27,7 +27,7 @@ func (k *custodianCluster) recordUploads(gaps ...coverage.Gap) bool {
 }
 
 func uploadingCluster(t *testing.T, nodes int) *custodianCluster {
-	k := keepersAt(t, 3, state.NewestVersion, nodes)
+	k := keepersAt(t, 3, nodes)
 	k.do(&clusterpb.PutTenant{Id: "acme"})
 	k.now += 100 * state.Day
 	require.True(t, k.recordUploads())

@@ -29,7 +29,7 @@ const (
 // time can at worst add an unnecessary replica.
 func (l *Term) assignTargets(ctx context.Context) error {
 	f, now := l.gather(), l.clock.Now().UnixMilli()
-	if !f.st.Supports(state.Copying) || awaitsJoin(f, now) {
+	if awaitsJoin(f, now) {
 		return nil
 	}
 	planner, wait := coverage.NewPlanner(f.st, now), longMove

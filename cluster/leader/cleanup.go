@@ -85,7 +85,7 @@ const retentionRounds = 10
 // endDeletions permanently deletes tenants whose deletion delay has passed, applies shortened
 // retentions after the same delay, and advances series_retention.
 func (l *Term) endDeletions(ctx context.Context) error {
-	if !l.Raft.State().Supports(state.DelayedDeletion) || !l.clock.IsSure() {
+	if !l.clock.IsSure() {
 		return nil
 	}
 	changed := l.seriesRetentionChanged.Swap(false) // before the state is read, so that a concurrent change sets it again

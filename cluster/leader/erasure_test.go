@@ -6,15 +6,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cluster/health"
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
 func TestADeletionIsErasedOnlyWhenEveryMemberReportsIt(t *testing.T) {
 	f := newTestFacts(t, "n2")
-	if !f.st.Supports(state.DeletedSeries) {
-		f.apply(&clusterpb.Command{Change: &clusterpb.Command_RaiseVersion{RaiseVersion: &clusterpb.RaiseVersion{Version: state.NewestVersion}}})
-	}
 	f.apply(&clusterpb.Command{Change: &clusterpb.Command_PutRing{PutRing: &clusterpb.PutRing{Name: "main", Tenants: []string{"*"}, ReplicationFactor: 1, Slots: 16}}})
 	f.apply(&clusterpb.Command{Change: &clusterpb.Command_PutTenant{PutTenant: &clusterpb.PutTenant{Id: "acme"}}})
 	f.apply(&clusterpb.Command{Change: &clusterpb.Command_DeleteSeries{DeleteSeries: &clusterpb.DeleteSeries{

@@ -7,7 +7,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
@@ -38,7 +37,7 @@ func TestWhoEvaluatesRules(t *testing.T) {
 		}, "n1 n2 n3"},
 	} {
 		t.Run(c.what, func(t *testing.T) {
-			f := newAbsenceFacts(t, uint32(state.Rules))
+			f := newAbsenceFacts(t)
 			f.apply(&clusterpb.Command{Change: &clusterpb.Command_SetEvaluators{SetEvaluators: &clusterpb.SetEvaluators{Nodes: []string{"n1", "n2", "n3"}}}})
 			for _, m := range f.st.Members() {
 				f.reports(m.GetName(), func(r *clusterpb.Report) { r.Ruler = &clusterpb.RulerStatus{Ready: true} })

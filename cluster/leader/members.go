@@ -70,7 +70,7 @@ func (l *Term) markAbsences(ctx context.Context) error {
 func isAwayForLong(f *Facts, m *clusterpb.Member) bool {
 	set := f.st.Settings()
 	failed := f.heard.Silent(m, f.now) || (f.heard.IsImpaired(m) && f.mostWork())
-	if !f.st.Supports(state.Healing) || set.GetMaintenance() || !state.Eligible(m) || !failed {
+	if set.GetMaintenance() || !state.Eligible(m) || !failed {
 		return false
 	}
 	if f.now.Sub(f.heard.Worked(m)).Milliseconds() < set.GetDeadAfterMs() || isZoneSilent(f, m.GetZone()) {

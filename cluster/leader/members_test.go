@@ -11,12 +11,9 @@ import (
 
 // newAbsenceFacts returns the Facts of a cluster of n1 to n5, which hold the slots of a ring with
 // three replicas.
-func newAbsenceFacts(t *testing.T, version uint32) testFacts {
+func newAbsenceFacts(t *testing.T) testFacts {
 	t.Helper()
 	f := newTestFacts(t, "n2", "n3", "n4", "n5")
-	if version > f.st.Version() {
-		f.apply(&clusterpb.Command{Change: &clusterpb.Command_RaiseVersion{RaiseVersion: &clusterpb.RaiseVersion{Version: version}}})
-	}
 	put := &clusterpb.Command{Change: &clusterpb.Command_PutRing{PutRing: &clusterpb.PutRing{Name: "hard", Tenants: []string{"a"}, ReplicationFactor: 3, Slots: 8}}}
 	f.st.PlanPlacement(put)
 	f.apply(put)
@@ -51,10 +48,9 @@ func (f testFacts) zones(zones string) {
 
 func TestWhoIsAwayForLong(t *testing.T) {
 	for _, c := range []struct {
-		what    string
-		change  func(testFacts)
-		version uint32
-		want    string
+		what   string
+		change func(testFacts)
+		want   string
 	}{
 		{what: "all are heard"},
 		{what: "n5 is silent for an hour", change: func(f testFacts) { f.silent("n5") }, want: "n5"},
@@ -73,7 +69,6 @@ func TestWhoIsAwayForLong(t *testing.T) {
 			f.silent("n5")
 			f.set(func(s *clusterpb.Settings) { s.Maintenance = true })
 		}},
-		{what: "a release that does not know it may be a member", change: func(f testFacts) { f.silent("n5") }, version: 3},
 		{what: "a whole zone is silent", change: func(f testFacts) { f.zones("a a a b b"); f.silent("n4"); f.silent("n5") }},
 		{what: "one node of a zone is silent", change: func(f testFacts) { f.zones("a a a b b"); f.silent("n5") }, want: "n5"},
 		{what: "a zone has one node", change: func(f testFacts) { f.zones("a a b b c"); f.silent("n5") }, want: "n5"},
@@ -81,10 +76,7 @@ func TestWhoIsAwayForLong(t *testing.T) {
 		{what: "another one drains, and takes no slots", change: func(f testFacts) { f.drain("n3", 1); f.silent("n4"); f.silent("n5") }},
 	} {
 		t.Run(c.what, func(t *testing.T) {
-			f := newAbsenceFacts(t, max(c.version, 3))
-			if c.version == 0 {
-				f = newAbsenceFacts(t, uint32(state.Healing))
-			}
+			f := newAbsenceFacts(t)
 			if c.change != nil {
 				c.change(f)
 			}
@@ -135,7 +127,7 @@ func TestWhenANodeThatWasAwayIsBack(t *testing.T) {
 		{"it drains", func(f testFacts) { f.drain("n5", 1) }, false},
 	} {
 		t.Run(c.what, func(t *testing.T) {
-			f := newAbsenceFacts(t, uint32(state.Healing))
+			f := newAbsenceFacts(t)
 			away := true
 			f.apply(&clusterpb.Command{Change: &clusterpb.Command_UpdateMember{UpdateMember: &clusterpb.UpdateMember{Name: "n5", Away: &away}}})
 			if c.change != nil {

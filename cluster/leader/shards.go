@@ -116,9 +116,6 @@ func deferShards(st *state.State, cmd *clusterpb.Command, gather func() *Facts) 
 		check(next.Tenant(id))
 	}
 	slices.Sort(harmed)
-	if harmed = slices.Compact(harmed); len(harmed) > 0 && !st.Supports(state.DeferredShards) {
-		return state.Unsafe("shards", "the new shards of %s include slots without a quorum, so writes or queries would fail: repeat the change when `muster cluster status` is HEALTHY", state.ShortList(harmed))
-	}
-	cmd.DeferredShards = harmed
+	cmd.DeferredShards = slices.Compact(harmed)
 	return nil
 }

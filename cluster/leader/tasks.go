@@ -181,7 +181,7 @@ func (l *Term) run(ctx context.Context) {
 			l.Report(l.e)
 			l.round(ctx)
 		}
-		if now := time.Now(); caughtUp && now.Sub(expired) >= l.Timing.Expire {
+		if now := time.Now(); caughtUp && !l.Raft.State().IsHeld() && now.Sub(expired) >= l.Timing.Expire {
 			expired = now
 			l.warn(ctx, "expire", l.Expire(ctx))
 		}
@@ -202,6 +202,10 @@ func (l *Term) run(ctx context.Context) {
 // commit made just before a transfer only from the next leader, and writes to the moved slots would
 // wait until then.
 func (l *Term) round(ctx context.Context) {
+	if l.Raft.State().IsHeld() {
+		l.warn(ctx, "raise the cluster version", l.endHold(ctx))
+		return
+	}
 	for _, task := range []struct {
 		name string
 		do   func(context.Context) error

@@ -28,17 +28,33 @@ func (l *Term) upgrade(ctx context.Context) error {
 		}
 		raise.TrustedNetworks = networks
 	}
-	if err := l.commit(ctx, &clusterpb.Command{Change: &clusterpb.Command_RaiseVersion{RaiseVersion: raise}}); err != nil {
-		return fmt.Errorf("raise the cluster version to %d: %w", to, err)
+	return l.raise(ctx, raise)
+}
+
+// endHold raises the cluster version to state.ServedVersion as soon as all members support it. The newest version
+// follows as in any upgrade, so that the nodes first see which addresses send to them.
+func (l *Term) endHold(ctx context.Context) error {
+	f := l.gather()
+	if commonVersionOf(f, f.st.AwaitedMembers(), state.ServedVersion) < state.ServedVersion {
+		return nil
 	}
-	l.Log.Info("cluster version raised", "version", to)
+	return l.raise(ctx, &clusterpb.RaiseVersion{Version: state.ServedVersion})
+}
+
+func (l *Term) raise(ctx context.Context, raise *clusterpb.RaiseVersion) error {
+	if err := l.commit(ctx, &clusterpb.Command{Change: &clusterpb.Command_RaiseVersion{RaiseVersion: raise}}); err != nil {
+		return fmt.Errorf("raise the cluster version to %d: %w", raise.GetVersion(), err)
+	}
+	l.Log.Info("cluster version raised", "version", raise.GetVersion())
 	return nil
 }
 
 // CommonVersion returns the newest cluster version that every member supports, capped at newest. It
 // returns 0 while any member is not live.
-func CommonVersion(f *Facts, newest uint32) uint32 {
-	for _, m := range f.st.Members() {
+func CommonVersion(f *Facts, newest uint32) uint32 { return commonVersionOf(f, f.st.Members(), newest) }
+
+func commonVersionOf(f *Facts, members []*clusterpb.Member, newest uint32) uint32 {
+	for _, m := range members {
 		if !f.heard.Live(m, f.now) {
 			return 0
 		}

@@ -41,7 +41,7 @@ func (b *testCluster) endsWithAllSamples(leaving *testNode) {
 // time range starts before n3 was given these slots. The operator accepts the data loss, but that does
 // not cover the time before n3 had the slots.
 func TestATargetWithAGapThatNeverEndsLetsARemovalEnd(t *testing.T) {
-	onVersion5(t, 2, 1, func(t *testing.T, b *testCluster) {
+	withCopiedEpochs(t, 2, 1, func(t *testing.T, b *testCluster) {
 		written, n3 := b.joinLater()
 		require.NoError(t, n3.DB.Gaps().Declare(written, time.Now()))
 		b.repair()
@@ -62,7 +62,7 @@ func TestATargetWithAGapThatNeverEndsLetsARemovalEnd(t *testing.T) {
 // n3 loses the blocks that it copied from n2. The samples of its own slots are lost too, and
 // the operator accepts both losses.
 func TestARemovalWaitsUntilATargetHasFetchedItsGapAgain(t *testing.T) {
-	onVersion5(t, 3, 1, func(t *testing.T, b *testCluster) {
+	withCopiedEpochs(t, 3, 1, func(t *testing.T, b *testCluster) {
 		n2, n3 := b.nodes[1], b.nodes[2]
 		for i := range series {
 			b.write(i, inClosedWindow(), 60)
@@ -81,7 +81,7 @@ func TestARemovalWaitsUntilATargetHasFetchedItsGapAgain(t *testing.T) {
 // The leaving node has lost samples too, so the store that copies from it cannot repair its own
 // loss until the operator accepts the data loss.
 func TestAnAcceptanceEndsTheBackoffOfAGap(t *testing.T) {
-	onVersion5(t, 2, 1, func(t *testing.T, b *testCluster) {
+	withCopiedEpochs(t, 2, 1, func(t *testing.T, b *testCluster) {
 		written, n3 := b.joinLater()
 		n2 := b.nodes[1]
 		require.NoError(t, n2.DB.Gaps().Declare(time.Now(), time.Now()))
@@ -96,7 +96,7 @@ func TestAnAcceptanceEndsTheBackoffOfAGap(t *testing.T) {
 
 // n3 has lost the last copy of the samples of the removed node n2, so they cannot be fetched again.
 func TestATargetThatHasLostALastCopyLetsTheNextRemovalEnd(t *testing.T) {
-	onVersion5(t, 2, 1, func(t *testing.T, b *testCluster) {
+	withCopiedEpochs(t, 2, 1, func(t *testing.T, b *testCluster) {
 		written, n3 := b.joinLater()
 		b.remove(b.nodes[1])
 		n1 := b.nodes[0]
@@ -110,7 +110,7 @@ func TestATargetThatHasLostALastCopyLetsTheNextRemovalEnd(t *testing.T) {
 }
 
 func TestALossOfADeletedTenantIsNamedAndCanBeAccepted(t *testing.T) {
-	onVersion5(t, 3, 1, func(t *testing.T, b *testCluster) {
+	withCopiedEpochs(t, 3, 1, func(t *testing.T, b *testCluster) {
 		n2 := b.nodes[1]
 		b.AddTenant("other")
 		b.writeMinute(inClosedWindow())
@@ -148,7 +148,7 @@ func TestALaterLossOfTheSameStoreNeedsAnotherAcceptance(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			onVersion5(t, 1, 1, func(t *testing.T, b *testCluster) {
+			withCopiedEpochs(t, 1, 1, func(t *testing.T, b *testCluster) {
 				from := inClosedWindow().Add(-time.Hour)
 				b.writeMinute(inClosedWindow())
 				require.NoError(t, b.nodes[0].DB.Cut(t.Context(), b.key))

@@ -12,7 +12,6 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/state"
-	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
@@ -43,7 +42,7 @@ func TestANewAssignmentJoinsTheRunningBackfill(t *testing.T) {
 		n2, now := b.nodes[1], time.Now().UnixMilli()
 		half := coverage.NewPlanner(b.State(), now).Assign(b.State().Ring(state.DefaultRing))
 		half.Epochs = half.GetEpochs()[:len(half.GetEpochs())/2]
-		b.ApplyAt(now, &clusterpb.RaiseVersion{Version: uint32(state.Copying)}, half)
+		b.ApplyAt(now, half)
 		n2.copier.cfg.Data = afterBlocks{n2.DB, b.assign}
 		require.NoError(t, b.pass(n2))
 		require.Len(t, n2.healer.assigned(b.State()), 2)

@@ -10,7 +10,6 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/muster-metrics/muster/cluster/health"
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
@@ -137,7 +136,6 @@ func TestAClosedTenantDoesNotBlockOtherRepairs(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newTestClusterOfCopies(t, 3)
 		b.AddTenant("broken")
-		b.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion})
 		n1, n2, from := b.nodes[0], b.nodes[1], time.Now().Add(-10*time.Minute).Truncate(time.Minute)
 		for i := range series {
 			b.write(i, from, 60, "n1")

@@ -117,7 +117,7 @@ func TestABackfillThatCompletesWindowsIsRetriedSoon(t *testing.T) {
 // n3 returns, and is out of contact again from the second window of the gap on, so no request to it
 // fails. The gap is closed only for the tenants that do not need n3.
 func TestAGapEndsOnceAReplicaThatLeftDuringTheAttemptIsBack(t *testing.T) {
-	onVersion5(t, 5, 3, func(t *testing.T, b *testCluster) {
+	withCopiedEpochs(t, 5, 3, func(t *testing.T, b *testCluster) {
 		tenants := []tsdb.Settings{{Key: b.key}}
 		for i := range 10 {
 			id := fmt.Sprint("small", i)

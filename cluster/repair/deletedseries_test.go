@@ -7,14 +7,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
 // deleteTen deletes ten series, and returns the deletion's ID.
 func (b *testCluster) deleteTen(final bool) uint64 {
-	b.ApplyAt(time.Now().UnixMilli(), &clusterpb.RaiseVersion{Version: state.NewestVersion}, &clusterpb.DeleteSeries{
+	b.ApplyAt(time.Now().UnixMilli(), &clusterpb.DeleteSeries{
 		Tenant: b.key.Tenant, EndMs: math.MaxInt64, Now: final,
 		Selectors: []*clusterpb.SeriesSelector{{Matchers: []*clusterpb.SeriesMatcher{{Type: clusterpb.SeriesMatcher_RE, Name: "i", Value: "00."}}}},
 	})
@@ -22,7 +21,7 @@ func (b *testCluster) deleteTen(final bool) uint64 {
 }
 
 func TestARepairDuringAPendingDeletionFetchesItsSamples(t *testing.T) {
-	onVersion5(t, 3, 3, func(t *testing.T, b *testCluster) {
+	withCopiedEpochs(t, 3, 3, func(t *testing.T, b *testCluster) {
 		from := time.Now().Add(-time.Hour)
 		b.writeMinute(from, "n3")
 		id := b.deleteTen(false)
@@ -34,7 +33,7 @@ func TestARepairDuringAPendingDeletionFetchesItsSamples(t *testing.T) {
 }
 
 func TestARepairOmitsAFinalDeletionThatItsSourcesDoNotKnow(t *testing.T) {
-	onVersion5(t, 3, 3, func(t *testing.T, b *testCluster) {
+	withCopiedEpochs(t, 3, 3, func(t *testing.T, b *testCluster) {
 		from, n3 := time.Now().Add(-time.Hour), b.nodes[2]
 		b.writeMinute(from, "n3")
 		for _, p := range b.nodes[:2] {

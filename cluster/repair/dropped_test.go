@@ -6,7 +6,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/tsdb"
 )
@@ -21,8 +20,7 @@ func (b *testCluster) dropOnN3(after time.Duration, discarded bool, inBucket *bo
 	if discarded {
 		drops.DiscardedBeforeMs = drops.BeforeMs
 	}
-	b.ApplyAt(time.Now().UnixMilli(), &clusterpb.RaiseVersion{Version: state.NewestVersion},
-		&clusterpb.DropBlocks{Tenants: []*clusterpb.TenantDrops{{Tenant: b.key.Tenant, Incarnation: b.key.Incarnation, Drops: drops}}})
+	b.ApplyAt(time.Now().UnixMilli(), &clusterpb.DropBlocks{Tenants: []*clusterpb.TenantDrops{{Tenant: b.key.Tenant, Incarnation: b.key.Incarnation, Drops: drops}}})
 	for _, p := range b.nodes {
 		b.serve(p, b.server(p).WithBucket(func(tsdb.Key, int64, int64) string { return map[bool]string{true: "bucket"}[*inBucket] }))
 	}
@@ -32,7 +30,7 @@ func (b *testCluster) dropOnN3(after time.Duration, discarded bool, inBucket *bo
 // The replicas' blocks may end at different times, so a drop may end within a window.
 func TestDroppedSamplesAreNoDifferenceBetweenReplicas(t *testing.T) {
 	for _, after := range []time.Duration{2 * time.Minute, 3 * time.Hour} {
-		onVersion5(t, 3, 3, func(t *testing.T, b *testCluster) {
+		withCopiedEpochs(t, 3, 3, func(t *testing.T, b *testCluster) {
 			from := b.dropOnN3(after, false, new(false))
 			found, err := b.nodes[2].healer.Compare(t.Context(), Period{From: from.UnixMilli(), To: time.Now().UnixMilli()})
 			require.NoError(t, err)
@@ -48,7 +46,7 @@ func TestDroppedSamplesAreNoDifferenceBetweenReplicas(t *testing.T) {
 }
 
 func TestARepairFetchesDroppedTimesOnlyIfTheBucketLacksThem(t *testing.T) {
-	onVersion5(t, 3, 3, func(t *testing.T, b *testCluster) {
+	withCopiedEpochs(t, 3, 3, func(t *testing.T, b *testCluster) {
 		inBucket, n3 := true, b.nodes[2]
 		from := b.dropOnN3(3*time.Hour, false, &inBucket)
 		b.missing("n1", "n3", from, 2)
@@ -68,7 +66,7 @@ func TestABackfillCopiesDroppedTimesOnlyIfTheyAwaitTheirUpload(t *testing.T) {
 		"in the bucket": {inBucket: true}, "no bucket": {discarded: true}, "not uploaded": {copied: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			onVersion5(t, 3, 3, func(t *testing.T, b *testCluster) {
+			withCopiedEpochs(t, 3, 3, func(t *testing.T, b *testCluster) {
 				b.dropOnN3(3*time.Hour, c.discarded, &c.inBucket)
 				b.loseDisk(2, time.Now())
 				b.copyEpochs()

@@ -23,7 +23,7 @@ func (b *testCluster) expireUnshipped(without ...string) (from time.Time) {
 }
 
 func TestExpiredSamplesThatTheBucketLacksSurviveThreeLostDisks(t *testing.T) {
-	onVersion5(t, 3, 3, func(t *testing.T, b *testCluster) {
+	withCopiedEpochs(t, 3, 3, func(t *testing.T, b *testCluster) {
 		b.expireUnshipped()
 		for i := range 3 {
 			b.loseDisk(i, time.Now())
@@ -35,7 +35,7 @@ func TestExpiredSamplesThatTheBucketLacksSurviveThreeLostDisks(t *testing.T) {
 
 // The copying is delayed until all samples of the lost disk are past their retention.
 func TestExpiredSamplesLackACopyUntilTheBucketHasThem(t *testing.T) {
-	onVersion5(t, 3, 3, func(t *testing.T, b *testCluster) {
+	withCopiedEpochs(t, 3, 3, func(t *testing.T, b *testCluster) {
 		b.expireUnshipped()
 		b.loseDisk(0, time.Now())
 		b.assign()
@@ -52,7 +52,7 @@ func TestExpiredSamplesLackACopyUntilTheBucketHasThem(t *testing.T) {
 }
 
 func TestAReplicaFetchesExpiredSamplesThatTheBucketLacks(t *testing.T) {
-	onVersion5(t, 3, 3, func(t *testing.T, b *testCluster) {
+	withCopiedEpochs(t, 3, 3, func(t *testing.T, b *testCluster) {
 		b.missing("n1", "n3", b.expireUnshipped("n3"), 2)
 		require.NoError(t, b.nodes[2].healer.round(t.Context()))
 		b.requireCopies(series, 60)
@@ -62,7 +62,7 @@ func TestAReplicaFetchesExpiredSamplesThatTheBucketLacks(t *testing.T) {
 // n3 has uploaded and deleted its expired block. The other replicas have not uploaded their blocks
 // yet.
 func TestExpiredSamplesAreNoDifferenceBetweenReplicas(t *testing.T) {
-	onVersion5(t, 3, 3, func(t *testing.T, b *testCluster) {
+	withCopiedEpochs(t, 3, 3, func(t *testing.T, b *testCluster) {
 		from, n3 := b.expireUnshipped("n3"), b.nodes[2].healer
 		found, err := n3.Compare(t.Context(), Period{From: from.UnixMilli(), To: time.Now().UnixMilli()})
 		require.NoError(t, err)

@@ -20,7 +20,7 @@ func TestExpiredSamplesAreCopiedOnceTheirSourcesReturn(t *testing.T) {
 	} {
 		for _, cause := range []string{"lost disk", "gap", "missed writes"} {
 			t.Run(absence+", "+cause, func(t *testing.T) {
-				onVersion5(t, 3, 3, func(t *testing.T, b *testCluster) {
+				withCopiedEpochs(t, 3, 3, func(t *testing.T, b *testCluster) {
 					switch from := b.expireUnshipped("n3"); cause {
 					case "lost disk":
 						b.loseDisk(2, time.Now())

@@ -107,7 +107,7 @@ func invalidatesCopying(g tsdb.Gap) bool { return !g.PowerCut && !g.Refetched }
 // range g stays recorded as lost. It does so only if all of g was fetched again in the epochs that the
 // store is assigned to copy.
 func (h *Healer) markRefetched(st *state.State, g tsdb.Gap, attempt gapAttempt) error {
-	if !invalidatesCopying(g) || attempt.refetchIncomplete || !st.Supports(state.Copying) {
+	if !invalidatesCopying(g) || attempt.refetchIncomplete {
 		return nil
 	}
 	for revision := range h.cfg.Watermarks.all() {

@@ -7,7 +7,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
@@ -111,7 +110,7 @@ func TestTheGapOfADeletedTenantStays(t *testing.T) {
 			}
 		}
 		require.NoError(t, n2.DB.Gaps().Declare(from, from.Add(time.Minute)))
-		b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.Healing)}, &clusterpb.DeleteTenant{Id: "acme"})
+		b.Apply(&clusterpb.DeleteTenant{Id: "acme"})
 		deleted(true)
 		require.NoError(t, n2.healer.fillGaps(t.Context()))
 		require.Len(t, n2.DB.Status(b.key).Gaps, 1)
@@ -135,7 +134,7 @@ func TestWhatADeletedTenantMissedIsNotForgotten(t *testing.T) {
 			b.write(i, from, 60, "n2")
 		}
 		b.missing("n1", "n2", from, 2)
-		b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.Healing)}, &clusterpb.DeleteTenant{Id: "acme"})
+		b.Apply(&clusterpb.DeleteTenant{Id: "acme"})
 		for range 2 {
 			require.NoError(t, n2.healer.round(t.Context()))
 			require.Empty(t, b.nodes[0].missed.Stores())
@@ -154,7 +153,6 @@ func TestTheGapOfATenantThatIsDeletedMeanwhileStays(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newTestCluster(t, 3)
 		n2, from := b.nodes[1], time.Now()
-		b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.Healing)})
 		b.serve(b.nodes[0], stubDigests{digests: func(_ *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
 			if b.State().Tenant("acme") != nil {
 				b.Apply(&clusterpb.DeleteTenant{Id: "acme"})
@@ -192,7 +190,7 @@ func TestOtherMembersKnowOfAGap(t *testing.T) {
 		require.NoError(t, gaps.Declare(from, from.Add(time.Hour)))
 		require.Equal(t, from.Add(time.Hour).UnixMilli(), gapsByRing(b.State(), gaps, time.Now())[0].GetEndMs()) // the reported range matches the range that queries treat as incomplete
 		require.Empty(t, gapsByRing(b.State(), gaps, tooOld))
-		b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.Healing)}, &clusterpb.DeleteTenant{Id: "acme"})
+		b.Apply(&clusterpb.DeleteTenant{Id: "acme"})
 		require.NotEmpty(t, gapsByRing(b.State(), gaps, time.Now()), "the tenant can be restored")
 	})
 }

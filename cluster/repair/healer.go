@@ -128,7 +128,7 @@ func (h *Healer) Run(ctx context.Context) error {
 		case <-time.After(pause):
 		}
 		h.saveOrWarn()
-		if !h.cfg.State().Supports(state.Healing) || !h.cfg.Ready() {
+		if h.cfg.State().Cluster() == nil || !h.cfg.Ready() {
 			continue
 		}
 		err := h.round(ctx)

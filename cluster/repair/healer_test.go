@@ -147,12 +147,12 @@ func TestReplicasShareWhatAPowerCutHasLeft(t *testing.T) {
 			for range 2 {
 				require.NoError(t, p.healer.fillGaps(t.Context()))
 			}
-			require.NotEmpty(t, p.healer.Gaps(), "n3 may have more")
+			require.NotEmpty(t, unrepaired(p.healer.Gaps()), "n3 may have more")
 		}
 		b.down["n3"] = false
 		for _, p := range b.nodes {
 			require.NoError(t, p.healer.fillGaps(t.Context()))
-			require.Empty(t, gapsByRing(b.State(), p.DB.Gaps(), time.Now()))
+			require.Empty(t, unrepaired(gapsByRing(b.State(), p.DB.Gaps(), time.Now())))
 			gaps := p.DB.Status(b.key).Gaps
 			require.Len(t, gaps, 1)
 			require.True(t, gaps[0].Fetched)

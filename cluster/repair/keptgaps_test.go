@@ -10,7 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cluster/health"
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/scripts/testkit"
@@ -38,7 +37,6 @@ func (b *testCluster) replaceN3(keeper int, gaps ...tsdb.Gap) {
 	b.t.Helper()
 	b.join("n4")
 	n3 := b.nodes[2]
-	b.ApplyAt(time.Now().UnixMilli(), &clusterpb.RaiseVersion{Version: uint32(state.Healing)})
 	b.beginRemoval(n3)
 	blocks, err := n3.DB.Empty(b.t.Context(), b.key)
 	require.NoError(b.t, err)

@@ -27,7 +27,7 @@ func (s beforeDigest) Send(d *peerpb.TenantDigest) error {
 // that time range again. n3 then loses a block in that range, between the moment when the store that
 // replaces n3 compares the block and the moment when that store fetches it.
 func TestALossInsideAnOlderGapOfASourceEndsAFetch(t *testing.T) {
-	onVersion5(t, 2, 1, func(t *testing.T, b *testCluster) {
+	withCopiedEpochs(t, 2, 1, func(t *testing.T, b *testCluster) {
 		written := time.Now()
 		b.writeMinute(written)
 		time.Sleep(30 * time.Minute)

@@ -70,7 +70,6 @@ func TestTheGapOfATenantThatWasDeletedForAMomentStays(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newTestCluster(t, 3)
 		n2, from := b.nodes[1], time.Now().Add(-10*time.Minute).Truncate(time.Minute)
-		b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.Healing)})
 		for i := range series {
 			b.write(i, from, 60, "n2", "n3") // n1 and n2 acknowledged the samples, and n2 lost them
 		}

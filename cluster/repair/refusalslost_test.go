@@ -20,7 +20,6 @@ func TestRefusalsOfADeletedTenantAreFetchedWhenItIsBack(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newTestCluster(t, 3)
 		n2 := b.nodes[1]
-		b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.Healing)})
 		b.refuse(n2, 0, closedMinute())
 		b.Apply(&clusterpb.DeleteTenant{Id: "acme"})
 		require.NoError(t, anotherWindowCloses(t, n2))

@@ -16,7 +16,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 )
 
-func onVersion5(t *testing.T, nodes int, rf uint32, f func(t *testing.T, b *testCluster)) {
+func withCopiedEpochs(t *testing.T, nodes int, rf uint32, f func(t *testing.T, b *testCluster)) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newTestClusterWithRF(t, nodes, rf)
@@ -48,7 +48,10 @@ func (b *testCluster) removeKeeps(p *testNode) {
 // n3 was given slots by changes that a cluster recovery has lost. Queries still find the samples,
 // because they read from every member.
 func TestARemovalKeepsTheSamplesOfEpochsThatARecoveryHasLost(t *testing.T) {
-	onVersion5(t, 3, 1, func(t *testing.T, b *testCluster) {
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestClusterWithRF(t, 3, 1, func(c *clusterpb.InitCluster) { c.ClusterVersion = 5 }) // its recoveries record no epochs
+		b.copyEpochs()
 		from, n3 := inClosedWindow(), b.nodes[2]
 		for i := range series {
 			n3.Append(b.key, apitest.Series{
@@ -57,6 +60,7 @@ func TestARemovalKeepsTheSamplesOfEpochsThatARecoveryHasLost(t *testing.T) {
 			})
 		}
 		b.ApplyAt(time.Now().UnixMilli(), &clusterpb.RecoverCluster{Node: "n1", Known: b.State().Revision(), KnownMs: from.Add(-time.Minute).UnixMilli()})
+		b.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion})
 		b.removeKeeps(n3)
 	})
 }
@@ -64,7 +68,7 @@ func TestARemovalKeepsTheSamplesOfEpochsThatARecoveryHasLost(t *testing.T) {
 // The tenant had outgrown its only shard in changes that a cluster recovery has lost.
 func TestARemovalKeepsTheSamplesOfShardsThatARecoveryHasLost(t *testing.T) {
 	testkit.Long(t)
-	t.Run("version 5", func(t *testing.T) { removeAfterLostShards(t, uint32(state.Shards)) })
+	t.Run("recovered at version 5", func(t *testing.T) { removeAfterLostShards(t, 5) })
 	t.Run("newest version", func(t *testing.T) { removeAfterLostShards(t, state.NewestVersion) })
 }
 
@@ -83,6 +87,9 @@ func removeAfterLostShards(t *testing.T, version uint32) {
 			})
 		}
 		b.ApplyAt(time.Now().UnixMilli(), &clusterpb.RecoverCluster{Node: "n1", Known: b.State().Revision(), KnownMs: from.Add(-time.Minute).UnixMilli()})
+		if b.State().IsHeld() {
+			b.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion})
+		}
 		lost := b.State().Cluster().GetLostHistory()[0]
 		for _, s := range lost.GetStores() { // the nodes rejoin
 			b.Apply(&clusterpb.ReportFormerState{Recovery: lost.GetBefore(), Store: s.GetNumber(), Revision: lost.GetAfter(), Last: true})
@@ -94,7 +101,7 @@ func removeAfterLostShards(t *testing.T, version uint32) {
 // The clock was a day ahead when the cluster and the tenant were created, and was corrected
 // afterwards.
 func TestARemovalKeepsSamplesFromBeforeTheRecordedCreation(t *testing.T) {
-	onVersion5(t, 3, 1, func(t *testing.T, b *testCluster) {
+	withCopiedEpochs(t, 3, 1, func(t *testing.T, b *testCluster) {
 		b.writeMinute(time.Now().Add(-29 * time.Hour))
 		b.removeKeeps(b.nodes[2])
 	})
@@ -102,7 +109,7 @@ func TestARemovalKeepsSamplesFromBeforeTheRecordedCreation(t *testing.T) {
 
 // The leader's clock was ahead when n3 was given its slots.
 func TestARemovalKeepsSamplesFromBeforeTheRecordedMove(t *testing.T) {
-	onVersion5(t, 2, 1, func(t *testing.T, b *testCluster) {
+	withCopiedEpochs(t, 2, 1, func(t *testing.T, b *testCluster) {
 		n3 := b.join("n3")
 		b.settle(time.Now().Add(12 * time.Hour).UnixMilli())
 		b.writeMinute(time.Now())
@@ -122,7 +129,7 @@ func (b *testCluster) stillNeeded(p *testNode) []string {
 // n2 is assigned to copy n3's data, and is removed with --bucket-is-enough before it has copied
 // anything.
 func TestATargetThatLeavesWithoutABackfillIsReplaced(t *testing.T) {
-	onVersion5(t, 3, 1, func(t *testing.T, b *testCluster) {
+	withCopiedEpochs(t, 3, 1, func(t *testing.T, b *testCluster) {
 		n2, n3 := b.nodes[1], b.nodes[2]
 		b.writeMinute(inClosedWindow())
 		b.beginRemoval(n3)
@@ -139,7 +146,7 @@ func TestATargetThatLeavesWithoutABackfillIsReplaced(t *testing.T) {
 
 // n4 is assigned to copy n3's data. n4's own removal starts before it has copied anything.
 func TestARemovalWaitsForATargetThatIsBeingRemoved(t *testing.T) {
-	onVersion5(t, 3, 3, func(t *testing.T, b *testCluster) {
+	withCopiedEpochs(t, 3, 3, func(t *testing.T, b *testCluster) {
 		b.writeMinute(inClosedWindow())
 		n3, n4 := b.nodes[2], b.join("n4")
 		b.beginRemoval(n3)
@@ -160,7 +167,7 @@ func TestARemovalWaitsForATargetThatIsBeingRemoved(t *testing.T) {
 // A backup of n3 was made file by file during copying, and backfill.json was copied last. The
 // restored node reports the time since the backup as incomplete.
 func TestATargetRestoredFromARunningCopyClaimsNothing(t *testing.T) {
-	onVersion5(t, 2, 2, func(t *testing.T, b *testCluster) {
+	withCopiedEpochs(t, 2, 2, func(t *testing.T, b *testCluster) {
 		b.writeMinute(time.Now())
 		time.Sleep(12 * time.Hour)
 		b.join("n3")

@@ -12,7 +12,7 @@ import (
 )
 
 func TestATenantWithManyRoutesIsComparedOnce(t *testing.T) {
-	onVersion5(t, 3, 3, func(t *testing.T, b *testCluster) {
+	withCopiedEpochs(t, 3, 3, func(t *testing.T, b *testCluster) {
 		for i := range int64(10) {
 			b.Apply(&clusterpb.PutTenant{Id: b.key.Tenant, Spec: &clusterpb.TenantSpec{Shards: new(1 + i%2)}})
 		}

@@ -7,10 +7,16 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
 )
+
+// unrepaired leaves out the gaps that are reported only until the upload progress has passed them.
+func unrepaired(gaps []*clusterpb.Gap) []*clusterpb.Gap {
+	return slices.DeleteFunc(slices.Clone(gaps), (*clusterpb.Gap).GetFetched)
+}
 
 // losePower restarts all nodes after a simulated power failure, each with only some of the samples.
 func (b *testCluster) losePower(from time.Time) {
@@ -37,7 +43,7 @@ func TestAStoreThatIsPutBackAfterAPowerCutOfAllLacksNothingForEver(t *testing.T)
 		b.losePower(from)
 		for _, p := range b.nodes {
 			require.NoError(t, p.healer.fillGaps(t.Context()))
-			require.Empty(t, p.healer.Gaps())
+			require.Empty(t, unrepaired(p.healer.Gaps()))
 		}
 		n2 := b.nodes[1]
 		require.NoError(t, n2.DB.Gaps().Declare(from, time.Now()))
@@ -46,7 +52,7 @@ func TestAStoreThatIsPutBackAfterAPowerCutOfAllLacksNothingForEver(t *testing.T)
 			clear(n2.healer.gapAttempts)
 		}
 		b.requireCopies(series, 60)
-		require.Empty(t, gapsByRing(b.State(), n2.DB.Gaps(), time.Now()))
+		require.Empty(t, unrepaired(gapsByRing(b.State(), n2.DB.Gaps(), time.Now())))
 	})
 }
 
@@ -59,14 +65,14 @@ func TestOneReplicaThatHasFetchedWhatAPowerCutLeftIsEnoughForTheOthers(t *testin
 		b.losePower(time.Now().Add(-10 * time.Minute).Truncate(time.Minute))
 		n1, n2 := b.nodes[0], b.nodes[1]
 		require.NoError(t, n1.healer.fillGaps(t.Context()))
-		require.Empty(t, n1.healer.Gaps())
+		require.Empty(t, unrepaired(n1.healer.Gaps()))
 		b.loseDisk(2, time.Now())
 		for range 3 {
 			require.NoError(t, n2.healer.fillGaps(t.Context()))
 			clear(n2.healer.gapAttempts)
 		}
 		require.Equal(t, b.samples(n1), b.samples(n2))
-		require.Empty(t, gapsByRing(b.State(), n2.DB.Gaps(), time.Now()))
+		require.Empty(t, unrepaired(gapsByRing(b.State(), n2.DB.Gaps(), time.Now())))
 	})
 }
 
@@ -78,7 +84,7 @@ func TestALostStoreIsBackfilledAfterAPowerCutOfAll(t *testing.T) {
 		b.losePower(time.Now().Add(-10 * time.Minute).Truncate(time.Minute))
 		for _, p := range b.nodes {
 			require.NoError(t, p.healer.fillGaps(t.Context()))
-			require.Empty(t, p.healer.Gaps())
+			require.Empty(t, unrepaired(p.healer.Gaps()))
 		}
 		b.loseDisk(2, time.Now())
 		b.copyEpochs()
@@ -106,12 +112,12 @@ func TestAGapEndsOnceTheOthersHaveReadTheirLogs(t *testing.T) {
 		for range 3 {
 			require.NoError(t, n2.healer.fillGaps(t.Context()))
 		}
-		require.NotEmpty(t, n2.healer.Gaps())
+		require.NotEmpty(t, unrepaired(n2.healer.Gaps()))
 		starts = false
 		for range 10 {
 			require.NoError(t, n2.healer.fillGaps(t.Context()))
 		}
-		require.Empty(t, gapsByRing(b.State(), n2.DB.Gaps(), time.Now()))
+		require.Empty(t, unrepaired(gapsByRing(b.State(), n2.DB.Gaps(), time.Now())))
 	})
 }
 

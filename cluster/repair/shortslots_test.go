@@ -7,7 +7,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/state/statetest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
@@ -22,8 +21,7 @@ func TestSamplesWrittenWhileSlotsWereShortGetAThirdCopy(t *testing.T) {
 				b := newTestCluster(t, 3)
 				at := time.Now().Add(-290 * time.Minute)
 				id := statetest.StoreID("n2 again")
-				b.ApplyAt(at.UnixMilli(), &clusterpb.RaiseVersion{Version: uint32(state.Healing)},
-					&clusterpb.CreateToken{Token: &clusterpb.Token{Id: "again", Role: clusterpb.TokenRole_ROLE_NODE, Hash: fmt.Appendf(nil, "%032s", "n2"), ExpiresMs: at.UnixMilli() + 1000}},
+				b.ApplyAt(at.UnixMilli(), &clusterpb.CreateToken{Token: &clusterpb.Token{Id: "again", Role: clusterpb.TokenRole_ROLE_NODE, Hash: fmt.Appendf(nil, "%032s", "n2"), ExpiresMs: at.UnixMilli() + 1000}},
 					&clusterpb.AddMember{Member: &clusterpb.Member{Name: "n2", Address: "127.0.0.1:1", KeyHash: fmt.Appendf(nil, "%032s", "again")}, StoreId: id[:], TokenId: "again", Replace: true})
 				b.settle(at.UnixMilli()) // the lost store is removed from its slots while the node rejoins
 				b.ApplyAt(at.UnixMilli(), &clusterpb.ActivateMember{Name: "n2"})

@@ -42,7 +42,7 @@ func newTestClusterWithRF(t *testing.T, n int, rf uint32, change ...func(*cluste
 	b.Cluster = apitest.From(t, statetest.From(t, func() time.Time { return time.Now().Add(-5 * time.Hour) }, state.EmptyState()))
 	id := statetest.StoreID("n1")
 	cmd := &clusterpb.InitCluster{
-		Name: "test", Id: strings.Repeat("0a", 16), StoreId: id[:], ReplicationFactor: rf, Slots: 16,
+		Name: "test", Id: strings.Repeat("0a", 16), StoreId: id[:], ReplicationFactor: rf, Slots: 16, ClusterVersion: state.NewestVersion,
 		Member: &clusterpb.Member{Name: "n1", Address: "127.0.0.1:1", KeyHash: fmt.Appendf(nil, "%032s", "n1")},
 	}
 	for _, f := range change {
@@ -66,9 +66,6 @@ func (b *testCluster) loseDisk(i int, at time.Time) *clusterpb.Store {
 	b.t.Helper()
 	name, now := b.nodes[i].Name, at.UnixMilli()
 	lost, id := b.nodes[i].Store, statetest.StoreID(name+" again")
-	if !b.State().Supports(state.Healing) {
-		b.ApplyAt(now, &clusterpb.RaiseVersion{Version: uint32(state.Healing)})
-	}
 	b.ApplyAt(now,
 		&clusterpb.CreateToken{Token: &clusterpb.Token{Id: "again-" + name, Role: clusterpb.TokenRole_ROLE_NODE, Hash: fmt.Appendf(nil, "%032s", name), ExpiresMs: now + 1000}},
 		&clusterpb.AddMember{Member: &clusterpb.Member{Name: name, Address: "127.0.0.1:1", KeyHash: fmt.Appendf(nil, "%032s", "again"+name)}, StoreId: id[:], TokenId: "again-" + name, Replace: true},
@@ -105,14 +102,10 @@ func (b *testCluster) settle(now int64) {
 	}
 }
 
-// assign raises the cluster version and chooses the stores that must copy each under-replicated
-// epoch, as the leader does.
+// assign chooses the stores that must copy each under-replicated epoch, as the leader does.
 func (b *testCluster) assign() {
 	b.t.Helper()
 	now := time.Now().UnixMilli()
-	if !b.State().Supports(state.Copying) {
-		b.ApplyAt(now, &clusterpb.RaiseVersion{Version: uint32(state.Copying)})
-	}
 	for _, r := range b.State().AllRings() {
 		if c := coverage.NewPlanner(b.State(), now).Assign(r); c != nil {
 			b.ApplyAt(now, c)

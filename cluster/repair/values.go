@@ -14,7 +14,6 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/read"
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/tsdb"
@@ -193,18 +192,13 @@ func (f *windowFetch) settle(ctx context.Context, d dispute) (waiting string, er
 }
 
 // resolve settles a dispute. If a silent replica may still decide a tie, a replica polls again after
-// each window. Copying fails instead, because nothing compares its samples later. While the cluster
-// version allows no rulings, a replica postpones the poll in the same way.
+// each window. Copying fails instead, because nothing compares its samples later.
 func (f *windowFetch) resolve(ctx context.Context, d dispute) error {
-	if f.st.Supports(state.Rulings) {
-		switch waiting, err := f.settle(ctx, d); {
-		case waiting == "":
-			return err
-		case f.forCopying:
-			return fmt.Errorf("replicas have different values for %s, and a replica that may decide between them is not responding", waiting)
-		}
-	} else if f.forCopying {
-		return nil
+	switch waiting, err := f.settle(ctx, d); {
+	case waiting == "":
+		return err
+	case f.forCopying:
+		return fmt.Errorf("replicas have different values for %s, and a replica that may decide between them is not responding", waiting)
 	}
 	minutes, now := slices.Sorted(maps.Keys(d.minutes)), time.Now().UnixMilli()
 	f.pollAgain(d.key.Tenant, minutes, ring.Period{Begin: min(minutes[0]*time.Minute.Milliseconds(), now), End: now})

@@ -15,23 +15,12 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/read"
-	"github.com/muster-metrics/muster/cluster/state"
-	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/dedup"
 )
-
-func onNewestVersion(t *testing.T, nodes int, rf uint32, f func(t *testing.T, b *testCluster)) {
-	onVersion5(t, nodes, rf, func(t *testing.T, b *testCluster) {
-		if b.State().Version() < state.NewestVersion {
-			b.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion})
-		}
-		f(t, b)
-	})
-}
 
 // contested is a series whose replicas get different values for one timestamp.
 type contested struct {
@@ -166,7 +155,7 @@ func TestARefusedValueIsReplacedOnceItsWindowIsCompared(t *testing.T) {
 	for _, values := range [][]float64{{5, 5, 9}, {2, 5, 5}, {9, 5, 5, 9, 5}} {
 		for _, histograms := range []bool{false, true} {
 			t.Run(fmt.Sprint(values, histograms), func(t *testing.T) {
-				onNewestVersion(t, len(values), uint32(len(values)), func(t *testing.T, b *testCluster) {
+				withCopiedEpochs(t, len(values), uint32(len(values)), func(t *testing.T, b *testCluster) {
 					c := b.contest(histograms, values...)
 					require.Contains(t, fmt.Sprint(c.differences()), "contested")
 					c.closeWindow()
@@ -182,7 +171,7 @@ func TestARefusedValueIsReplacedOnceItsWindowIsCompared(t *testing.T) {
 
 // The acknowledged value reaches n3 late, and is stored out of order.
 func TestARefusedValueLosesOnAReplicaThatHasBothValues(t *testing.T) {
-	onNewestVersion(t, 3, 3, func(t *testing.T, b *testCluster) {
+	withCopiedEpochs(t, 3, 3, func(t *testing.T, b *testCluster) {
 		c := b.contest(false, 5, 5, 9)
 		for _, p := range b.nodes {
 			c.put(p, time.Second, 1)
@@ -197,7 +186,7 @@ func TestARefusedValueLosesOnAReplicaThatHasBothValues(t *testing.T) {
 func TestARefusedValueIsNotBackfilled(t *testing.T) {
 	for _, values := range [][]float64{{9, 5, 5}, {5, 9, 5}, {5, 5, 9}} {
 		t.Run(fmt.Sprint(values), func(t *testing.T) {
-			onNewestVersion(t, 4, 3, func(t *testing.T, b *testCluster) {
+			withCopiedEpochs(t, 4, 3, func(t *testing.T, b *testCluster) {
 				c := b.contest(false, values...)
 				b.remove(c.replicas[0])
 				c.requireAnswer(5)
@@ -211,7 +200,7 @@ func TestARefusedValueIsNotBackfilled(t *testing.T) {
 }
 
 func TestARefusedValueGetsNoMajorityFromBackfills(t *testing.T) {
-	onNewestVersion(t, 3, 3, func(t *testing.T, b *testCluster) {
+	withCopiedEpochs(t, 3, 3, func(t *testing.T, b *testCluster) {
 		c := b.contest(false, 5, 5, 9)
 		b.loseDisk(0, time.Now())
 		b.assign()
@@ -230,7 +219,7 @@ func TestARefusedValueGetsNoMajorityFromBackfills(t *testing.T) {
 }
 
 func TestARefusedValueGetsNoMajorityFromARemovalWithTwoReplicas(t *testing.T) {
-	onNewestVersion(t, 3, 2, func(_ *testing.T, b *testCluster) {
+	withCopiedEpochs(t, 3, 2, func(_ *testing.T, b *testCluster) {
 		c := b.contest(false, 5, 9)
 		c.requireAnswer(0)
 		b.remove(c.replicas[0])
@@ -241,7 +230,7 @@ func TestARefusedValueGetsNoMajorityFromARemovalWithTwoReplicas(t *testing.T) {
 func TestARefusedValueGetsNoMajorityFromRepairs(t *testing.T) {
 	for _, gap := range []bool{false, true} {
 		t.Run(fmt.Sprint("gap ", gap), func(t *testing.T) {
-			onNewestVersion(t, 3, 3, func(t *testing.T, b *testCluster) {
+			withCopiedEpochs(t, 3, 3, func(t *testing.T, b *testCluster) {
 				c, n3 := b.contest(false, 9, 5, 0), b.nodes[2]
 				if gap {
 					require.NoError(t, n3.DB.Gaps().Declare(c.at, time.Now()))
@@ -261,7 +250,7 @@ func TestARefusedValueGetsNoMajorityFromRepairs(t *testing.T) {
 }
 
 func TestARefusedValueLosesWhenTheDecidingReplicaReturns(t *testing.T) {
-	onNewestVersion(t, 3, 3, func(t *testing.T, b *testCluster) {
+	withCopiedEpochs(t, 3, 3, func(t *testing.T, b *testCluster) {
 		c, n3 := b.contest(false, 5, 5, 9), b.nodes[2]
 		b.down["n1"] = true
 		b.missing("n2", "n3", c.at, 1)
@@ -283,7 +272,7 @@ func TestARefusedValueLosesWhenTheDecidingReplicaReturns(t *testing.T) {
 
 // No window comparison covers a slot that has moved.
 func TestARefusedValueIsReplacedOnANewReplica(t *testing.T) {
-	onNewestVersion(t, 4, 3, func(t *testing.T, b *testCluster) {
+	withCopiedEpochs(t, 4, 3, func(t *testing.T, b *testCluster) {
 		c := b.contest(false, 5, 5, 5)
 		b.beginRemoval(c.replicas[0])
 		added := b.nodes[slices.IndexFunc(b.nodes, func(p *testNode) bool { return !slices.Contains(c.replicas, p) })]
@@ -296,7 +285,7 @@ func TestARefusedValueIsReplacedOnANewReplica(t *testing.T) {
 }
 
 func TestTwoAcknowledgedValuesStayCompleteThroughLostDisks(t *testing.T) {
-	onNewestVersion(t, 3, 3, func(t *testing.T, b *testCluster) {
+	withCopiedEpochs(t, 3, 3, func(t *testing.T, b *testCluster) {
 		c := b.contest(false, 5, 5, 5)
 		for _, p := range b.nodes {
 			c.put(p, time.Second, 1)

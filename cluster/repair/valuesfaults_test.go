@@ -25,7 +25,7 @@ func (s withoutValueSums) Send(d *peerpb.TenantDigest) error {
 }
 
 func TestAMemberThatSendsNoValueSumsStillVotes(t *testing.T) {
-	onNewestVersion(t, 3, 3, func(t *testing.T, b *testCluster) {
+	withCopiedEpochs(t, 3, 3, func(t *testing.T, b *testCluster) {
 		c, n3, older := b.contest(false, 5, 5, 9), b.nodes[2], b.server(b.nodes[0])
 		b.serve(b.nodes[0], stubDigests{digests: func(r *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
 			return older.Digests(r, withoutValueSums{stream})
@@ -58,7 +58,7 @@ func (d *limitedBlocks) AddBlock(key tsdb.Key, write func(string) (promtsdb.Bloc
 func TestTiedValuesSurviveACrashAfterEachBlockOfABackfill(t *testing.T) {
 	for blocks := 1; blocks < 3; blocks++ {
 		t.Run(fmt.Sprint(blocks), func(t *testing.T) {
-			onNewestVersion(t, 3, 3, func(t *testing.T, b *testCluster) {
+			withCopiedEpochs(t, 3, 3, func(t *testing.T, b *testCluster) {
 				c := b.contest(false, 5, 5, 9)
 				b.loseDisk(0, time.Now())
 				b.assign()

@@ -24,7 +24,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-metrics/muster/cluster/arrivals"
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/state/statetest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
@@ -206,7 +205,7 @@ func withBed(t *testing.T, test func(*testing.T, *bed)) {
 		b := &bed{store: newStore(t), control: statetest.New(t, time.Now, nil)}
 		b.stores = map[string]*store{"a": b.store, "b": newStore(t)}
 		b.control.Join("n2")
-		b.control.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion}, &clusterpb.PutTenant{Id: "a"}, &clusterpb.PutTenant{Id: "b"})
+		b.control.Apply(&clusterpb.PutTenant{Id: "a"}, &clusterpb.PutTenant{Id: "b"})
 		b.trackArrivals()
 		b.startNext()
 		test(t, b)

@@ -7,7 +7,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cluster/state"
-	"github.com/muster-metrics/muster/cluster/state/statetest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
@@ -36,11 +35,4 @@ func TestGroupsWithoutAnOffsetFollowTheTenants(t *testing.T) {
 			requireAge("own", time.Minute)
 		}
 	})
-}
-
-func TestATenantsOffsetNeedsVersion10(t *testing.T) {
-	c := statetest.New(t, time.Now, nil)
-	c.Apply(&clusterpb.RaiseVersion{Version: 9})
-	refusal := state.CheckFeatures(c.State(), statetest.Command(withTenantOffset(0)))
-	require.Contains(t, refusal.GetMessage(), "rules.query_offset needs cluster version 10")
 }

@@ -7,8 +7,6 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/promql"
-
-	"github.com/muster-metrics/muster/cluster/state"
 )
 
 // maxWriteDelay is the time that writes may take before the group goes on with its rules.
@@ -105,10 +103,9 @@ func (w *worker) flush(ctx context.Context) {
 		return
 	}
 	o.spent = 0
-	mayOvertake := w.cfg.State().Supports(state.SampleArrivals) // an older owner reuses the values of only one step
 	var left []*write
 	for _, one := range o.queue {
-		isNext := len(left) == 0 || (mayOvertake && !one.tried && !one.isCheckpoint)
+		isNext := len(left) == 0 || (!one.tried && !one.isCheckpoint)
 		if isNext && o.spent < w.cfg.Timing.Stretch(maxWriteDelay) {
 			if refused, done := w.attempt(ctx, one); done {
 				w.metrics.dropped.Add(float64(len(refused)))

@@ -91,7 +91,7 @@ func raiseVersion(e *edit, c *clusterpb.RaiseVersion) (uint64, *clusterpb.Refusa
 		return 0, Invalid("version", "the cluster speaks version %d already: its version never falls", from)
 	}
 	e.setCluster(func(cl *clusterpb.Cluster) { cl.Version = c.GetVersion() })
-	if e.next.Supports(TenantWindows) && len(e.next.cluster.GetWindows()) == 0 {
+	if e.next.Supports(featureTenantWindows) && len(e.next.cluster.GetWindows()) == 0 {
 		widest := e.next.WidestWindow()
 		e.setCluster(func(cl *clusterpb.Cluster) {
 			cl.Windows = []*clusterpb.WindowPeriod{{PastMs: widest, FutureMs: widest}}

@@ -43,7 +43,7 @@ func setCustodians(e *edit, c *clusterpb.SetCustodians) (uint64, *clusterpb.Refu
 		next.Custodians, next.Custody = append(next.Custodians, n), append(next.Custody, since)
 	}
 	n := StoreOf(old.GetNumber())
-	if len(next.Custodians) == 0 && e.next.Holder(n) == nil && !old.GetInBucket() && old.GetLost() == 0 && e.next.StoreUse(n).Past && !e.next.Supports(Copying) {
+	if len(next.Custodians) == 0 && e.next.Holder(n) == nil && !old.GetInBucket() && old.GetLost() == 0 && e.next.StoreUse(n).Past && !e.next.Supports(featureCopying) {
 		return 0, Unsafe("custodians", "store %d left the cluster and reads may still ask for it: it needs a custodian", old.GetNumber())
 	}
 	if slices.Equal(next.Custodians, old.Custodians) {
@@ -92,7 +92,7 @@ func (s *State) leavingStore(number uint32) (*clusterpb.Store, *clusterpb.Refusa
 	switch {
 	case st == nil:
 		return nil, NotFound("there is no store %d", number)
-	case st.GetLost() != 0 && !s.Supports(Healing):
+	case st.GetLost() != 0 && !s.Supports(featureHealing):
 		return nil, Unsafe("store", "store %d of %s was given up at revision %d", number, st.GetNode(), st.GetLost())
 	case m != nil && m.GetState() != clusterpb.MemberState_REMOVING:
 		return nil, Unsafe("store", "%s, which has store %d, is not being removed", m.GetName(), number)
@@ -128,7 +128,7 @@ func emptyStore(e *edit, c *clusterpb.EmptyStore) (uint64, *clusterpb.Refusal) {
 		return 0, Unsafe("store", "store %d holds %d slots of ring %s", c.GetStore(), d.Slots, d.Ring)
 	case d.Open > 0:
 		return 0, Unsafe("store", "store %d has %d epochs in ring %s that are not closed", c.GetStore(), d.Open, d.Ring)
-	case len(old.GetCustodians()) == 0 && !c.GetInBucket() && !e.next.Supports(Copying):
+	case len(old.GetCustodians()) == 0 && !c.GetInBucket() && !e.next.Supports(featureCopying):
 		return 0, Unsafe("store", "store %d has no custodian and is not in the bucket", c.GetStore())
 	}
 	if kept := e.next.StoresKeptBy(n); len(kept) > 0 {
@@ -142,7 +142,7 @@ func emptyStore(e *edit, c *clusterpb.EmptyStore) (uint64, *clusterpb.Refusal) {
 	e.setStore(next)
 	e.changed.Members = true
 	kept := e.next.custodianText(next)
-	if e.next.Supports(Copying) {
+	if e.next.Supports(featureCopying) {
 		kept = "ready for the backfill"
 	}
 	e.setEvent("store emptied", old.GetNode(), fmt.Sprintf("store %d: %s, in the bucket: %v", c.GetStore(), kept, c.GetInBucket()))

@@ -175,7 +175,7 @@ func TestOnlyReplicasThatHealKeepALostStore(t *testing.T) {
 	h.spread(DefaultRing)
 	give := &clusterpb.SetCustodians{Store: 4, Custodians: []uint32{h.state.Member("n4").GetStore()}}
 	h.refused(clusterpb.Refusal_UNSAFE, "store", give)
-	h.do(&clusterpb.RaiseVersion{Version: uint32(Healing)})
+	h.do(&clusterpb.RaiseVersion{Version: uint32(featureHealing)})
 	h.do(give)
 	h.do(&clusterpb.RemoveMember{Name: "n4", Force: true})
 	if st := h.state.Store(4); len(st.GetCustodians()) > 0 || st.GetLost() == 0 {

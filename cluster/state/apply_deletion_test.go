@@ -12,7 +12,7 @@ import (
 // `a` that has limits and a token.
 func newDeletionCluster(t *testing.T) *history {
 	h := newCluster(t, 2, 2)
-	h.do(&clusterpb.RaiseVersion{Version: uint32(DelayedDeletion)})
+	h.do(&clusterpb.RaiseVersion{Version: uint32(featureDelayedDeletion)})
 	h.do(&clusterpb.PutTenant{Id: "a", Spec: &clusterpb.TenantSpec{RetentionMs: new(90 * Day), Limits: &clusterpb.Limits{ActiveSeries: new(int64(7))}}})
 	h.do(&clusterpb.CreateTenantToken{Tenant: "a", Token: &clusterpb.TenantToken{Id: "t", Hash: hashOf("t")}})
 	return h
@@ -183,18 +183,6 @@ func TestAnOlderClusterDeletesAtOnce(t *testing.T) {
 		}
 		if ev := h.state.Event(h.rev); ev.GetDetail() == "" || ev.GetDetail() != fmt.Sprintf("incarnation %d", born) {
 			t.Errorf("event %v", ev)
-		}
-		settings := DefaultSettings()
-		settings.DeletionDelayMs = new(Day)
-		for _, change := range []*clusterpb.Command{
-			command(&clusterpb.DeleteTenant{Id: "a", Now: true}), command(&clusterpb.UndeleteTenant{Id: "a"}), command(&clusterpb.PutSettings{Settings: settings}),
-		} {
-			if r := CheckFeatures(h.state, change); r.GetKind() != clusterpb.Refusal_UNSAFE {
-				t.Errorf("version %d: %v is proposed: %v", version, change, r)
-			}
-		}
-		if r := CheckFeatures(h.state, command(&clusterpb.DeleteTenant{Id: "a"})); r != nil {
-			t.Errorf("a plain deletion is refused: %v", r)
 		}
 	}
 }

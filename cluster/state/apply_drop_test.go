@@ -17,9 +17,7 @@ func TestDropsOnlyGrowAndSurviveEveryChangeOfTheTenant(t *testing.T) {
 	h := newCluster(t, 1, 1)
 	h.do(&clusterpb.PutTenant{Id: "a"})
 	want := &clusterpb.Drops{BeforeMs: h.now - hour, DiscardedBeforeMs: h.now - Day, EarlyMs: h.now}
-	h.do(&clusterpb.RaiseVersion{Version: uint32(DroppedBlocks) - 1})
-	require.Contains(t, CheckFeatures(h.state, command(h.dropOf("a", want))).GetMessage(), "needs cluster version 6")
-	h.do(&clusterpb.RaiseVersion{Version: uint32(DroppedBlocks)})
+	h.do(&clusterpb.RaiseVersion{Version: 6})
 	require.True(t, h.state.FreesDisk(command(h.dropOf("a", want))), "a leader with a full disk must accept it")
 
 	version, revision := h.state.Tenant("a").GetVersion(), h.state.Revision()

@@ -15,7 +15,7 @@ func keepingAllFor(keep int64) *clusterpb.TenantSpec {
 
 func clusterWithSeriesRetention(t *testing.T) *history {
 	h := newCluster(t, 3, 3)
-	h.do(&clusterpb.RaiseVersion{Version: uint32(SeriesRetention)})
+	h.do(&clusterpb.RaiseVersion{Version: 9})
 	return h
 }
 

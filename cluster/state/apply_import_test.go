@@ -9,11 +9,10 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-func TestAnImportsEventNeedsVersion7AndTheSameTenant(t *testing.T) {
+func TestAnImportsEventNeedsTheSameTenant(t *testing.T) {
 	h := deletingCluster(t)
 	start := &clusterpb.RecordImport{Tenant: "a", Incarnation: h.state.Tenant("a").GetIncarnation()}
-	require.Contains(t, CheckFeatures(h.state, command(start)).GetMessage(), "needs cluster version 7")
-	h.do(&clusterpb.RaiseVersion{Version: uint32(ImportEvents)})
+	h.do(&clusterpb.RaiseVersion{Version: 7})
 	h.do(start)
 	number := h.state.Revision()
 	require.Equal(t, fmt.Sprint("import ", number), h.state.Event(number).GetDetail())

@@ -62,7 +62,7 @@ func TestLatePeriodsAreMerged(t *testing.T) {
 // the period whose changes were lost, because an AcceptLate command may have been among them.
 func TestRecoveryAssumesLateSamples(t *testing.T) {
 	h := newCluster(t, 1, 2)
-	h.do(&clusterpb.RaiseVersion{Version: uint32(LateSamples)})
+	h.do(&clusterpb.RaiseVersion{Version: uint32(featureLateSamples)})
 	known := h.now
 	h.now += hour
 	h.do(&clusterpb.RecoverCluster{Node: "n1", Known: h.rev, KnownMs: known})

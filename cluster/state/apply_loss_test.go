@@ -37,7 +37,6 @@ func TestAnAcceptanceCoversOnlyItsLoss(t *testing.T) {
 		many = append(many, &clusterpb.AcceptedLoss{Store: 1, BeginMs: 3 * i, EndMs: 3 * i})
 	}
 	h.refused(clusterpb.Refusal_UNSAFE, "losses", acceptance(many...))
-	require.NotNil(t, CheckFeatures(h.state, command(acceptance())), "older cluster versions do not know the command")
 }
 
 func TestAcceptedLossesExpireWithTheirSamples(t *testing.T) {

@@ -100,7 +100,7 @@ func addMember(e *edit, c *clusterpb.AddMember) (uint64, *clusterpb.Refusal) {
 		return resetMember(e, old, c)
 	case old != nil && st.GetNumber() == old.GetStore() && st != nil && bytes.Equal(old.GetKeyHash(), m.GetKeyHash()):
 		return repeatMember(e, old, m)
-	case st != nil && (old != nil && !e.next.Supports(RecoveredEpochs) || !isAwaited(st, m.GetName())):
+	case st != nil && (old != nil && !e.next.Supports(featureRecoveredEpochs) || !isAwaited(st, m.GetName())):
 		return 0, refuseStore(e, old, st)
 	case old != nil && !c.GetReplace():
 		return 0, Refuse(clusterpb.Refusal_EXISTS, "name", "%s is a member with another data directory (store %d). If that one is gone for good: `muster cluster join --replace --token T HOST:PORT`, which gives up what only it held. Else start %s with its own --data-dir, or this node with another --node-name", old.GetName(), old.GetStore(), old.GetName())

@@ -81,7 +81,7 @@ func beginMove(e *edit, c *clusterpb.BeginMove) (uint64, *clusterpb.Refusal) {
 		return 0, r
 	}
 	last := clusterpb.MoveCause_MOVE_REPAIR
-	if e.next.Supports(Healing) {
+	if e.next.Supports(featureHealing) {
 		last = clusterpb.MoveCause_MOVE_RETURN
 	}
 	if c.GetCause() <= clusterpb.MoveCause_MOVE_CAUSE_UNSPECIFIED || c.GetCause() > last || len(c.GetNodes()) > maxMembers {

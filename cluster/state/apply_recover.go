@@ -56,7 +56,7 @@ func recoverCluster(e *edit, c *clusterpb.RecoverCluster) (uint64, *clusterpb.Re
 // is the member whose control state is kept, or nil.
 func (e *edit) startNextIncarnation(known uint64, knownMs int64, ca []byte, survivor *clusterpb.Member) {
 	l := &clusterpb.LostHistory{After: known, Before: e.rev, TimeMs: e.timeMs, SinceMs: max(min(knownMs, e.timeMs), 0)}
-	l.HasEpochs = e.next.Supports(RecoveredEpochs)
+	l.HasEpochs = e.next.Supports(featureRecoveredEpochs)
 	if l.GetHasEpochs() {
 		restartDeletionDelays(e)
 		for _, m := range e.next.members {

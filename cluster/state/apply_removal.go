@@ -36,7 +36,7 @@ func removeMember(e *edit, c *clusterpb.RemoveMember) (uint64, *clusterpb.Refusa
 		}
 		slots += n
 	}
-	store, copying := e.next.Store(StoreOf(m.GetStore())), e.next.Supports(Copying)
+	store, copying := e.next.Store(StoreOf(m.GetStore())), e.next.Supports(featureCopying)
 	emptied := store.GetEmptied() != 0 && (!copying || !c.GetForce()) // a forced removal may interrupt the copying, so the store's data does not count as handed over
 	switch {
 	case !emptied:

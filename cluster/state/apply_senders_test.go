@@ -44,17 +44,6 @@ func TestHAOptionsComeFromTheTenantThenFromTheDefaults(t *testing.T) {
 	h.refused(clusterpb.Refusal_INVALID, "tenant_defaults.ha", &clusterpb.PutSettings{Settings: settings})
 }
 
-func TestHANeedsClusterVersion4(t *testing.T) {
-	h := newCluster(t, 1, 1)
-	h.do(&clusterpb.RaiseVersion{Version: 3})
-	for _, cmd := range []*clusterpb.Command{
-		{Change: &clusterpb.Command_PutTenant{PutTenant: &clusterpb.PutTenant{Spec: &clusterpb.TenantSpec{Ha: &clusterpb.HAOptions{}}}}},
-		{Change: &clusterpb.Command_ChooseSenders{ChooseSenders: &clusterpb.ChooseSenders{}}},
-	} {
-		require.Contains(t, CheckFeatures(h.state, cmd).GetMessage(), "ha needs cluster version 4")
-	}
-}
-
 func TestSendersAreChosen(t *testing.T) {
 	h := newCluster(t, 1, 1)
 	h.do(&clusterpb.PutTenant{Id: "a", Spec: &clusterpb.TenantSpec{Ha: &clusterpb.HAOptions{MaxGroups: new(int64(2))}}})
@@ -97,16 +86,14 @@ func TestSendersAreChosen(t *testing.T) {
 
 func TestTheTimeOfAGroupsFillsOnlyRises(t *testing.T) {
 	h := newCluster(t, 1, 1)
-	h.do(&clusterpb.RaiseVersion{Version: uint32(SenderGroups)})
+	h.do(&clusterpb.RaiseVersion{Version: 4})
 	h.do(&clusterpb.PutTenant{Id: "a", Spec: &clusterpb.TenantSpec{Ha: &clusterpb.HAOptions{}}})
 	fill := func(sender string, until int64) *clusterpb.ChooseSenders {
 		return &clusterpb.ChooseSenders{Choices: []*clusterpb.SenderChoice{
 			{Tenant: "a", Incarnation: h.state.Tenant("a").GetIncarnation(), Group: "eu", Preferred: sender, FilledUntilMs: until},
 		}}
 	}
-	require.Nil(t, CheckFeatures(h.state, command(fill("one", 0))))
-	require.NotNil(t, CheckFeatures(h.state, command(fill("one", 7))), "older nodes would halt")
-	h.do(&clusterpb.RaiseVersion{Version: uint32(RecordedFills)})
+	h.do(&clusterpb.RaiseVersion{Version: 5})
 	h.do(fill("one", 0))
 	h.do(fill("two", 7))
 	h.do(fill("two", 5))

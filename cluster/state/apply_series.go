@@ -136,7 +136,7 @@ func changeDeletion(e *edit, c *clusterpb.ChangeDeletion) (uint64, *clusterpb.Re
 		all.Records, all.Revision, event = slices.Delete(all.Records, i, i+1), e.rev, "deletion forgotten"
 	case action == clusterpb.ChangeDeletion_NODES_ERASED:
 		d.NodesErasedMs, event = e.timeMs, "series erased on the nodes"
-	case action == clusterpb.ChangeDeletion_REOPEN && e.next.Supports(MissingBlocks):
+	case action == clusterpb.ChangeDeletion_REOPEN && e.next.Supports(featureMissingBlocks):
 		d.BucketErasedMs = 0
 		event = "erased series may be in the bucket again"
 	case action != clusterpb.ChangeDeletion_BUCKET_ERASED:

@@ -34,9 +34,7 @@ func (h *history) finalByValue() map[string]bool {
 func deletingCluster(t *testing.T) *history {
 	h := newCluster(t, 3, 3)
 	h.do(&clusterpb.PutTenant{Id: "a"})
-	h.do(&clusterpb.RaiseVersion{Version: uint32(DeletedSeries) - 1})
-	require.Contains(t, CheckFeatures(h.state, command(deletionOf("x"))).GetMessage(), "needs cluster version 6")
-	h.do(&clusterpb.RaiseVersion{Version: uint32(DeletedSeries)})
+	h.do(&clusterpb.RaiseVersion{Version: 6})
 	return h
 }
 

@@ -130,35 +130,6 @@ func TestQuerySettings(t *testing.T) {
 	}
 }
 
-func TestQuerySettingsWaitForAllMembers(t *testing.T) {
-	h := newCluster(t, 1, 1)
-	h.do(&clusterpb.RaiseVersion{Version: 2})
-	put := func(c *clusterpb.PutSettings) *clusterpb.Command {
-		return &clusterpb.Command{Change: &clusterpb.Command_PutSettings{PutSettings: c}}
-	}
-	for field, c := range map[string]*clusterpb.PutSettings{
-		"query_timeout":     querySettingsCommand(new(30*second), nil, nil),
-		"query_samples":     querySettingsCommand(nil, new(int64(1)), nil),
-		"query_concurrency": querySettingsCommand(nil, nil, new(int64(1))),
-	} {
-		r := CheckFeatures(h.state, put(c))
-		if r.GetField() != field || !strings.Contains(r.GetMessage(), "needs cluster version 3, and the cluster is at version 2") {
-			t.Errorf("%s: %v", field, r)
-		}
-		restore := &clusterpb.Command{Change: &clusterpb.Command_RestoreState{RestoreState: &clusterpb.RestoreState{Settings: c.GetSettings()}}}
-		if r := CheckFeatures(h.state, restore); r.GetField() != field {
-			t.Errorf("%s in a restored state: %v", field, r)
-		}
-	}
-	if r := CheckFeatures(h.state, put(querySettingsCommand(nil, nil, nil))); r != nil {
-		t.Errorf("settings of an older client are refused: %v", r)
-	}
-	h.do(&clusterpb.RaiseVersion{Version: 3})
-	if r := CheckFeatures(h.state, put(querySettingsCommand(new(30*second), nil, nil))); r != nil {
-		t.Errorf("all speak version 3: %v", r)
-	}
-}
-
 // TestSettingsWithoutQueryFieldsKeepTheirBytes makes sure that the defaults are not
 // stored: older members would have another hash.
 func TestSettingsWithoutQueryFieldsKeepTheirBytes(t *testing.T) {

@@ -98,7 +98,7 @@ func checkStep(e *edit, r *Ring, s *clusterpb.SlotStep, may map[ring.Store]bool)
 		return none, Invalid("steps", "slot %d: %d replicas in a ring with replication factor %d", slot, set.Len(), r.RF())
 	case set.Len() < old.Replicas.Len() && set.Len() < int(s.GetQuorum()) && !onlyLost(&e.next, old.Replicas, set):
 		return none, Unsafe("steps", "slot %d would fall below its quorum %d", slot, s.GetQuorum())
-	case !r.Table.Settled(int(slot)) && (!e.next.Supports(PromptRepair) || !ring.Repairs(old.Replicas, set, e.next.Lost)):
+	case !r.Table.Settled(int(slot)) && (!e.next.Supports(featurePromptRepair) || !ring.Repairs(old.Replicas, set, e.next.Lost)):
 		return none, Unsafe("steps", "slot %d has an epoch that is not closed yet", slot)
 	}
 	return ring.Step{Slot: int(slot), Replicas: set, Quorum: int(s.GetQuorum()), Base: s.GetBase()}, nil

@@ -124,7 +124,7 @@ func checkCreation(e *edit, c *clusterpb.PutTenant) *clusterpb.Refusal {
 // deleteTenant deletes a tenant and leaves a tombstone. From cluster version 3 on, the deletion can
 // be undone for a while.
 func deleteTenant(e *edit, c *clusterpb.DeleteTenant) (uint64, *clusterpb.Refusal) {
-	if e.next.Supports(DelayedDeletion) {
+	if e.next.Supports(featureDelayedDeletion) {
 		return deleteWithDelay(e, c)
 	}
 	t, r := e.tenant("id", c.GetId())

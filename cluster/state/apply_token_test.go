@@ -60,43 +60,13 @@ func TestSharedTokensAreForNodesAndBounded(t *testing.T) {
 	h.refused(clusterpb.Refusal_INVALID, "used", used)
 }
 
-// TestSharedTokensNeedTheirClusterVersion checks the feature gate, because a node of an older
-// release stops when a command has an unknown field.
-func TestSharedTokensNeedTheirClusterVersion(t *testing.T) {
-	h := newCluster(t, 1, 1)
-	h.do(&clusterpb.RaiseVersion{Version: 2})
-	if r := CheckFeatures(h.state, command(shared("s", h.now+hour, 2))); r.GetField() != "uses" || !strings.Contains(r.GetMessage(), "uses needs cluster version 3") {
-		t.Errorf("before: %v", r)
-	}
-	if r := CheckFeatures(h.state, command(nodeToken("one", h.now+hour))); r != nil {
-		t.Errorf("a token for one node: %v", r)
-	}
-	h.do(&clusterpb.RaiseVersion{Version: 3})
-	if r := CheckFeatures(h.state, command(shared("s", h.now+hour, 2))); r != nil {
-		t.Errorf("after: %v", r)
-	}
-}
-
 func restrictedToken(access clusterpb.TokenAccess) *clusterpb.CreateTenantToken {
 	return &clusterpb.CreateTenantToken{Tenant: "a", Token: &clusterpb.TenantToken{Id: "t", Hash: hashOf("t"), Access: access}}
 }
 
-// A node of an older release would accept a read-only token for writing.
-func TestRestrictedTokensNeedTheirClusterVersion(t *testing.T) {
-	h := newCluster(t, 1, 1)
-	h.do(&clusterpb.RaiseVersion{Version: uint32(RestrictedTokens) - 1})
-	require.Nil(t, CheckFeatures(h.state, command(restrictedToken(clusterpb.TokenAccess_ACCESS_READ_WRITE))))
-	for _, access := range []clusterpb.TokenAccess{clusterpb.TokenAccess_ACCESS_READ, clusterpb.TokenAccess_ACCESS_WRITE} {
-		create := restrictedToken(access)
-		restore := &clusterpb.RestoreState{Tenants: []*clusterpb.RestoredTenant{{Id: "a", Tokens: []*clusterpb.TenantToken{create.GetToken()}}}}
-		require.Contains(t, CheckFeatures(h.state, command(create)).GetMessage(), "access needs cluster version 5")
-		require.Contains(t, CheckFeatures(h.state, command(restore)).GetMessage(), "access needs cluster version 5")
-	}
-}
-
 func TestATokenKeepsItsAccessThroughUndeleteAndRestore(t *testing.T) {
 	h := newCluster(t, 1, 1)
-	h.do(&clusterpb.RaiseVersion{Version: uint32(RestrictedTokens)})
+	h.do(&clusterpb.RaiseVersion{Version: 5})
 	h.do(&clusterpb.PutTenant{Id: "a"})
 	h.refused(clusterpb.Refusal_INVALID, "access", restrictedToken(7))
 	h.do(restrictedToken(clusterpb.TokenAccess_ACCESS_READ))

@@ -134,7 +134,7 @@ func (d *Difference) retentions(live, file *State, valueOf func(TenantConfig) in
 		return
 	}
 	when := "at once"
-	if live.Supports(DelayedRetention) && file.DeletionDelay() > 0 {
+	if file.DeletionDelay() > 0 {
 		when = "after deletion_delay"
 	}
 	d.notef("%d tenants get a shorter %s, which deletes their older %s %s: %s; `muster tenant set ID --%s R --dry-run` says how much",
@@ -254,7 +254,7 @@ func (d *Difference) tenants(live, file *State, prune bool) {
 		case file.Tenant(t.GetId()) != nil:
 		case prune:
 			d.change.Tenants = append(d.change.Tenants, &clusterpb.RestoredTenant{
-				Id: t.GetId(), Version: t.GetVersion(), Delete: true, Pruned: live.Supports(PrunedTenants),
+				Id: t.GetId(), Version: t.GetVersion(), Delete: true, Pruned: true,
 			})
 			d.add("tenant", "-", t.GetId(), "its samples are deleted")
 		default:

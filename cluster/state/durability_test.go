@@ -12,8 +12,7 @@ import (
 func TestFsyncMustBeConfirmedAgainAfterARecovery(t *testing.T) {
 	h := newCluster(t, 1, 2)
 	put := &clusterpb.PutTenant{Id: "a", Spec: &clusterpb.TenantSpec{Durability: new(DurabilityFsync)}}
-	require.NotNil(t, CheckFeatures(h.state, &clusterpb.Command{Change: &clusterpb.Command_PutTenant{PutTenant: put}}))
-	h.do(&clusterpb.RaiseVersion{Version: uint32(Durability)})
+	h.do(&clusterpb.RaiseVersion{Version: 6})
 	h.do(put)
 	survives := func(synced int64) bool { return SurvivesPowerCut(h.state, h.state.Tenant("a"), synced) }
 	require.True(t, survives(0))

@@ -38,7 +38,7 @@ func (s *State) recordedExpiry(t *clusterpb.Tenant) int64 {
 // keepExpiry records in the changed tenant next which samples have expired under the retention of
 // old, if the new retention no longer implies it.
 func (e *edit) keepExpiry(old, next *clusterpb.Tenant) {
-	if !e.next.Supports(BucketReads) {
+	if !e.next.Supports(featureBucketReads) {
 		return
 	}
 	next.ExpiredBeforeMs = e.next.recordedExpiry(old)
@@ -50,7 +50,7 @@ func (e *edit) keepExpiry(old, next *clusterpb.Tenant) {
 // keepDefaultExpiry records which samples have expired under the former default retention, if the
 // command has raised the default.
 func (e *edit) keepDefaultExpiry(was int64) {
-	if !e.next.Supports(BucketReads) || !ShorterRetention(was, e.next.TenantConfig(nil).ConfiguredRetention) {
+	if !e.next.Supports(featureBucketReads) || !ShorterRetention(was, e.next.TenantConfig(nil).ConfiguredRetention) {
 		return
 	}
 	e.setCluster(func(c *clusterpb.Cluster) {
@@ -112,13 +112,13 @@ const maxNamesInBucket = 1000
 // noteReusedName marks a new tenant whose ID a deleted tenant had. Call it before the tombstone is
 // dropped.
 func (e *edit) noteReusedName(t *clusterpb.Tenant) {
-	t.NameReused = e.next.Supports(BucketReads) && (e.next.Tombstone(t.GetId()) != nil || e.next.IsNameReused(t))
+	t.NameReused = e.next.Supports(featureBucketReads) && (e.next.Tombstone(t.GetId()) != nil || e.next.IsNameReused(t))
 }
 
 // noteNameInBucket remembers the ID of a deleted tenant whose purge ends with blocks left in the
 // bucket, because its tombstone expires.
 func (e *edit) noteNameInBucket(c *clusterpb.ReportPurge) {
-	if !e.next.Supports(BucketReads) || len(c.GetOthers()) == 0 {
+	if !e.next.Supports(featureBucketReads) || len(c.GetOthers()) == 0 {
 		return
 	}
 	e.setCluster(func(cl *clusterpb.Cluster) {

@@ -29,17 +29,16 @@ func TestCommandFieldsThatTheLastReleaseLacksNeedANewerVersion(t *testing.T) {
 	require.NotNil(t, lastRelease)
 	version, err := strconv.ParseUint(string(lastRelease[1]), 10, 32)
 	require.NoError(t, err)
-	require.Empty(t, ungatedPaths(t, uint32(version)), "add these fields to requirementsOf, or to needsNoGate with a reason")
+	require.Empty(t, ungatedPaths(t, uint32(version)), "add these fields to requirementOf, or to needsNoGate with a reason")
 }
 
 func TestAFieldWithoutAGateIsFound(t *testing.T) {
-	const version = 7
+	const version = ServedVersion
 	ungated := ungatedPaths(t, version)
 	for name, want := range map[string][]string{
-		"Command.claim_bucket":           nil,
-		"RuleOptions.max_sample_wait_ms": nil,
-		"Command.delete_ring":            {"delete_ring"},
-		"MoveCause.MOVE_RETURN":          {"begin_move.cause=MOVE_RETURN"},
+		"Settings.trusted_networks": nil,
+		"Command.delete_ring":       {"delete_ring"},
+		"MoveCause.MOVE_RETURN":     {"begin_move.cause=MOVE_RETURN"},
 		"Limits.rules": {
 			"put_tenant.spec.limits.rules", "put_settings.settings.tenant_defaults.limits.rules",
 			"restore_state.tenants.spec.limits.rules", "restore_state.settings.tenant_defaults.limits.rules",

@@ -78,9 +78,6 @@ func NextMoveSteps(st *State, r *Ring, target []ring.Set, may map[ring.Store]boo
 		if s.Replicas.Len() < min(old.Len(), r.RF()) && !onlyLost(st, old, s.Replicas) {
 			return true
 		}
-		if !st.Supports(PromptRepair) && !r.Table.Settled(s.Slot) {
-			return true
-		}
 		for i := range s.Replicas.Len() {
 			if to := s.Replicas.At(i); !old.Has(to) && !may[to] {
 				return true

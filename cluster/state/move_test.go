@@ -71,7 +71,7 @@ func TestWhenSlotsMoveByThemselves(t *testing.T) {
 // checks the events, the reported reasons for moving slots, and that the slot moves finish.
 func TestANodeThatIsAwayGetsItsSlotsBack(t *testing.T) {
 	h := newCluster(t, 2, 4)
-	h.do(&clusterpb.RaiseVersion{Version: uint32(Healing)})
+	h.do(&clusterpb.RaiseVersion{Version: uint32(featureHealing)})
 	h.leadToRest()
 	before := h.state.Ring(DefaultRing).Table.Held()
 	moves := func(away bool, state, cause string) {
@@ -106,7 +106,7 @@ func TestANodeThatIsAwayGetsItsSlotsBack(t *testing.T) {
 // no other node can take them.
 func TestTooFewNodesKeepTheirSlots(t *testing.T) {
 	h := newCluster(t, 3, 3)
-	h.do(&clusterpb.RaiseVersion{Version: uint32(Healing)})
+	h.do(&clusterpb.RaiseVersion{Version: uint32(featureHealing)})
 	h.leadToRest()
 	h.do(&clusterpb.UpdateMember{Name: "n3", Away: new(true)})
 	if r := h.state.Ring(DefaultRing); h.state.IsMoving(r) || len(h.state.Eligible(r)) != 3 {

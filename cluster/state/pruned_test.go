@@ -1,7 +1,6 @@
 package state
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -11,7 +10,7 @@ import (
 
 func newPruningCluster(t *testing.T) *history {
 	h := newDeletionCluster(t)
-	h.do(&clusterpb.RaiseVersion{Version: uint32(PrunedTenants)})
+	h.do(&clusterpb.RaiseVersion{Version: 8})
 	return h
 }
 
@@ -38,40 +37,24 @@ func TestPutWithUndeleteRestoresTheTenantOrIsRefused(t *testing.T) {
 	h.refused(clusterpb.Refusal_NOT_FOUND, "", put)
 }
 
-func TestARestoreUndeletesPrunedTenantsFromVersion8(t *testing.T) {
-	for _, version := range []uint32{7, 8} {
-		h := newDeletionCluster(t)
-		h.do(&clusterpb.RaiseVersion{Version: version})
-		without := h.state
-		h.do(&clusterpb.PutRing{Name: "own", Tenants: []string{"b"}, ReplicationFactor: 1, Slots: 4})
-		h.do(&clusterpb.PutTenant{Id: "b", Spec: &clusterpb.TenantSpec{RetentionMs: new(Day)}})
-		h.do(putFiles("b", ruleFile("old", 1, 0)))
-		with := h.state
-		h.do(&clusterpb.PutTenant{Id: "b", Spec: &clusterpb.TenantSpec{RetentionMs: new(9 * Day)}})
-		h.do(putFiles("b", ruleFile("new", 1, 0)))
-		h.do(Compare(h.state, without, RestoreOptions{Prune: true, NowMs: h.now}).Command(ArchiveHeader{}))
+func TestARestoreUndeletesPrunedTenants(t *testing.T) {
+	h := newDeletionCluster(t)
+	h.do(&clusterpb.RaiseVersion{Version: NewestVersion})
+	without := h.state
+	h.do(&clusterpb.PutRing{Name: "own", Tenants: []string{"b"}, ReplicationFactor: 1, Slots: 4})
+	h.do(&clusterpb.PutTenant{Id: "b", Spec: &clusterpb.TenantSpec{RetentionMs: new(Day)}})
+	h.do(putFiles("b", ruleFile("old", 1, 0)))
+	with := h.state
+	h.do(&clusterpb.PutTenant{Id: "b", Spec: &clusterpb.TenantSpec{RetentionMs: new(9 * Day)}})
+	h.do(putFiles("b", ruleFile("new", 1, 0)))
+	h.do(Compare(h.state, without, RestoreOptions{Prune: true, NowMs: h.now}).Command(ArchiveHeader{}))
 
-		undeleted := version == 8
-		d := Compare(h.state, with, RestoreOptions{Prune: true, NowMs: h.now})
-		require.Equal(t, undeleted, strings.Contains(differenceText(d), "1 tenants get a shorter retention"))
-		h.do(d.Command(ArchiveHeader{}))
-		require.Equal(t, undeleted, h.state.Tenant("b").GetIncarnation() == with.Tenant("b").GetIncarnation())
-		require.Equal(t, undeleted, h.state.Purge("b") == nil)
-		require.Equal(t, ringID(h.state.Ring("own")), h.state.Tenant("b").GetRoute().GetRing())
-		require.Empty(t, Compare(h.state, with, RestoreOptions{Prune: true, NowMs: h.now}).Objects)
-		checkSound(t, h.state)
-	}
-}
-
-func TestTheFieldsForPrunedTenantsNeedVersion8(t *testing.T) {
-	older := newDeletionCluster(t)
-	older.do(&clusterpb.RaiseVersion{Version: 7})
-	for _, cmd := range []*clusterpb.Command{
-		{Change: &clusterpb.Command_PutTenant{PutTenant: &clusterpb.PutTenant{Undelete: true}}},
-		{Change: &clusterpb.Command_DeleteTenant{DeleteTenant: &clusterpb.DeleteTenant{Pruned: true}}},
-		{Change: &clusterpb.Command_RestoreState{RestoreState: &clusterpb.RestoreState{Tenants: []*clusterpb.RestoredTenant{{Pruned: true}}}}},
-	} {
-		require.NotNil(t, CheckFeatures(older.state, cmd))
-		require.Nil(t, CheckFeatures(newPruningCluster(t).state, cmd))
-	}
+	d := Compare(h.state, with, RestoreOptions{Prune: true, NowMs: h.now})
+	require.Contains(t, differenceText(d), "1 tenants get a shorter retention")
+	h.do(d.Command(ArchiveHeader{}))
+	require.Equal(t, with.Tenant("b").GetIncarnation(), h.state.Tenant("b").GetIncarnation())
+	require.Nil(t, h.state.Purge("b"))
+	require.Equal(t, ringID(h.state.Ring("own")), h.state.Tenant("b").GetRoute().GetRing())
+	require.Empty(t, Compare(h.state, with, RestoreOptions{Prune: true, NowMs: h.now}).Objects)
+	checkSound(t, h.state)
 }

@@ -72,7 +72,7 @@ func (s *clusterFacts) backlogAge(begin, end int64) (late int64) {
 	}
 	// A cluster recovery may have lost an AcceptLate command, so assume that late samples were accepted
 	// during the period whose changes were lost.
-	if s.Supports(LateSamples) {
+	if s.Supports(featureLateSamples) {
 		for _, l := range s.cluster.GetLostHistory() {
 			if l.GetSinceMs() <= end && begin <= l.GetTimeMs() {
 				late = max(late, OutageBacklog)
@@ -93,7 +93,7 @@ func (e *edit) widenWindow(window int64) {
 func (e *edit) recordWindows(t *clusterpb.Tenant) []*clusterpb.WindowPeriod {
 	own, defaults := e.next.TenantConfig(t), e.next.TenantConfig(nil)
 	e.widenWindow(own.window())
-	if !e.next.Supports(TenantWindows) || own.window() <= defaults.window() && own.FutureWindow <= defaults.FutureWindow {
+	if !e.next.Supports(featureTenantWindows) || own.window() <= defaults.window() && own.FutureWindow <= defaults.FutureWindow {
 		return withCurrentWindows(e, t.GetWindows(), nil)
 	}
 	return withCurrentWindows(e, t.GetWindows(), windowPeriodOf(e, own))
@@ -104,7 +104,7 @@ func (e *edit) recordWindows(t *clusterpb.Tenant) []*clusterpb.WindowPeriod {
 func (e *edit) recordAllWindows() {
 	defaults := e.next.TenantConfig(nil)
 	e.widenWindow(defaults.window())
-	if e.next.Supports(TenantWindows) {
+	if e.next.Supports(featureTenantWindows) {
 		e.setCluster(func(c *clusterpb.Cluster) {
 			c.Windows = withCurrentWindows(e, c.GetWindows(), windowPeriodOf(e, defaults))
 			c.Windows[0].BeginMs = 0

@@ -24,7 +24,7 @@ type repairs struct {
 
 func newRepairs(t testing.TB, rf uint32, nodes int) *repairs {
 	r := &repairs{newCluster(t, rf, nodes), map[string]bool{}, map[ring.Store]uint64{}}
-	r.do(&clusterpb.RaiseVersion{Version: uint32(PromptRepair)})
+	r.do(&clusterpb.RaiseVersion{Version: uint32(featurePromptRepair)})
 	return r
 }
 

@@ -103,7 +103,7 @@ func (c TenantConfig) bucket() retentionValues {
 // (without any delayed retention), and the retention that was already being kept in force.
 func (e *edit) delayRetention(was, is retentionValues, held *clusterpb.FormerRetention, now bool) *clusterpb.FormerRetention {
 	switch {
-	case !e.next.Supports(DelayedRetention) || now || !ShorterRetention(is.configured, was.inForce):
+	case !e.next.Supports(featureDelayedRetention) || now || !ShorterRetention(is.configured, was.inForce):
 		return nil
 	case is.configured == was.configured && (is.inForce == was.inForce || held != nil && held.GetRetentionMs() == was.inForce):
 		return held // the retention did not change

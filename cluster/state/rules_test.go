@@ -41,7 +41,7 @@ func withRuleOptions(o *clusterpb.RuleOptions) *clusterpb.PutTenant {
 // rulesCluster has two tenants, of which one ID is a prefix of the other.
 func rulesCluster(t *testing.T) *history {
 	h := newCluster(t, 1, 3)
-	h.do(&clusterpb.RaiseVersion{Version: uint32(Rules)})
+	h.do(&clusterpb.RaiseVersion{Version: 7})
 	h.do(&clusterpb.PutTenant{Id: "a"})
 	h.do(&clusterpb.PutTenant{Id: "ab"})
 	return h
@@ -253,30 +253,12 @@ func TestOnlyRulesTokensChangeRules(t *testing.T) {
 	}
 }
 
-func TestRulesNeedClusterVersion7(t *testing.T) {
-	old, current := newCluster(t, 1, 1), rulesCluster(t)
-	old.do(&clusterpb.RaiseVersion{Version: 6})
-	token, options := restrictedToken(clusterpb.TokenAccess_ACCESS_RULES), withRuleOptions(&clusterpb.RuleOptions{})
-	for _, change := range []proto.Message{
-		putFiles("a"), &clusterpb.SetEvaluators{}, token, options, limitRules("a", 0),
-		&clusterpb.PutSettings{Settings: &clusterpb.Settings{TenantDefaults: options.GetSpec()}},
-		&clusterpb.RestoreState{Tenants: []*clusterpb.RestoredTenant{{Rules: putFiles("a")}}},
-		&clusterpb.RestoreState{Tenants: []*clusterpb.RestoredTenant{{Tokens: []*clusterpb.TenantToken{token.GetToken()}}}},
-	} {
-		require.Contains(t, CheckFeatures(old.state, command(change)).GetMessage(), "needs cluster version 7", change)
-		require.Nil(t, CheckFeatures(current.state, command(change)))
-	}
-}
-
-func TestMaxSampleWaitNeedsVersion8AndStaysOffAfterAnUpgrade(t *testing.T) {
+func TestMaxSampleWaitStaysOffAfterAnUpgrade(t *testing.T) {
 	h := rulesCluster(t)
 	settings := DefaultSettings()
 	SetInitialSampleWait(settings)
 	defaults := &clusterpb.PutSettings{Settings: settings}
 	off := withRuleOptions(&clusterpb.RuleOptions{MaxSampleWaitMs: new(int64(0))})
-	for _, change := range []proto.Message{defaults, off} {
-		require.Contains(t, CheckFeatures(h.state, command(change)).GetMessage(), "max_sample_wait needs cluster version 8")
-	}
 	wait := func() time.Duration { return h.state.RuleOptions(h.state.Tenant("a")).MaxSampleWait }
 	h.do(&clusterpb.RaiseVersion{Version: 8})
 	require.Zero(t, wait())

@@ -108,7 +108,6 @@ func putList(entries ...*clusterpb.SeriesRetentionRule) *clusterpb.PutTenant {
 
 func TestAnInvalidListNamesItsRule(t *testing.T) {
 	h := deletingCluster(t)
-	require.Contains(t, CheckFeatures(h.state, command(putList(keepEntry("", 2)))).GetMessage(), "needs cluster version 9")
 	h.do(&clusterpb.RaiseVersion{Version: NewestVersion})
 	h.refused(clusterpb.Refusal_INVALID, "series_retention[1]", putList(keepEntry("", 9), keepEntry("x", 3)))
 	h.refused(clusterpb.Refusal_INVALID, "series_retention[1].keep", putList(keepEntry("x", 9), keepEntry("y", 1)))

@@ -58,7 +58,7 @@ func HistoryOf(s *clusterpb.Settings) string { return cmp.Or(s.GetHistory(), His
 
 // CachesResults reports whether the setting query_cache is supported and on.
 func CachesResults(st *State) bool {
-	return st.Supports(ResultCache) && (st.Settings().QueryCache == nil || st.Settings().GetQueryCache())
+	return st.Settings() == nil || st.Settings().QueryCache == nil || st.Settings().GetQueryCache()
 }
 
 // QuerySettings limit the queries of each node.

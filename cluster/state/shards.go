@@ -83,7 +83,7 @@ func (s *State) AwaitsShards(t *clusterpb.Tenant) bool {
 // waiting for them.
 func (s *State) DeferredShardsOf(t *clusterpb.Tenant) (int64, bool) {
 	n := s.shardsSetting(t)
-	return n, t != nil && s.Supports(DeferredShards) && n != ShardsAuto && n != int64(t.GetRoute().GetShards())
+	return n, t != nil && s.Supports(featureDeferredShards) && n != ShardsAuto && n != int64(t.GetRoute().GetShards())
 }
 
 // NeedsShards reports whether a FitShards command with this count would change its tenant.

@@ -51,7 +51,6 @@ func TestAutomaticShardsStartAtOneAndOnlyGrow(t *testing.T) {
 func TestTenantsOfAnUpgradedClusterKeepAllSlotsUntilTheyAreSwitched(t *testing.T) {
 	h := newCluster(t, 1, 2)
 	h.do(&clusterpb.PutTenant{Id: "old"})
-	require.NotNil(t, CheckFeatures(h.state, command(&clusterpb.PutTenant{Id: "old", Spec: withShards(1)})))
 	h.do(&clusterpb.RaiseVersion{Version: NewestVersion})
 	h.do(&clusterpb.PutTenant{Id: "own", Spec: withShards(ShardsAll)})
 	h.do(&clusterpb.PutTenant{Id: "deleted"})

@@ -63,7 +63,7 @@ func (s *State) eventLocation(n ring.Store) string {
 		return "on " + st.GetNode()
 	case len(nodes) > 0:
 		return "kept by " + strings.Join(nodes, ", ")
-	case st.GetLost() == 0 && s.Supports(Copying) && !st.GetBucketIsEnough():
+	case st.GetLost() == 0 && s.Supports(featureCopying) && !st.GetBucketIsEnough():
 		return "replaced by copies on other nodes"
 	case st.GetLost() == 0 && st.GetInBucket():
 		return "in the bucket only: ask the Store Gateway"

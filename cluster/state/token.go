@@ -73,9 +73,6 @@ func isRestricted(t *clusterpb.TenantToken) bool {
 	return t.GetAccess() != clusterpb.TokenAccess_ACCESS_READ_WRITE
 }
 
-// isNamed reports whether a token has a field of the feature NamedTokens.
-func isNamed(t *clusterpb.TenantToken) bool { return t.GetName() != "" || t.GetReplaces() != "" }
-
 // TokenExpired reports whether a tenant token has expired at a time in Unix milliseconds.
 func TokenExpired(t *clusterpb.TenantToken, nowMs int64) bool {
 	return t.GetExpiresMs() != 0 && t.GetExpiresMs() <= nowMs

@@ -9,7 +9,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-func TestATokenCoversAThousandTenantsFromVersion8(t *testing.T) {
+func TestATokenCoversAThousandTenants(t *testing.T) {
 	h := newDeletionCluster(t)
 	h.do(&clusterpb.RaiseVersion{Version: 7})
 	token := &clusterpb.TenantToken{Id: "wide", Hash: hashOf("wide")}
@@ -18,10 +18,7 @@ func TestATokenCoversAThousandTenantsFromVersion8(t *testing.T) {
 		token.Also = append(token.Also, &clusterpb.CoveredTenant{Id: fmt.Sprint("t", i)})
 	}
 	create := &clusterpb.CreateTenantToken{Tenant: "a", Token: token}
-	cmd := &clusterpb.Command{Change: &clusterpb.Command_CreateTenantToken{CreateTenantToken: create}}
-	require.Equal(t, "also", CheckFeatures(h.state, cmd).GetField())
 	h.do(&clusterpb.RaiseVersion{Version: 8})
-	require.Nil(t, CheckFeatures(h.state, cmd))
 
 	h.refused(clusterpb.Refusal_INVALID, "also", create)
 	token.Also = token.Also[1:]

@@ -29,7 +29,6 @@ var onArrivalAdvice = map[wire.Reason]string{
 	wire.LabelsTooLong:      "drop or shorten labels at the sender",
 	wire.TooOld:             "check whether the sender was disconnected for that long, its clock is behind, or its timestamps use the wrong unit",
 	wire.TooNew:             "check whether the sender's clock is ahead, or its timestamps use the wrong unit",
-	wire.NativeHistogram:    "upgrade all nodes",
 	wire.NotCumulative:      "set the aggregation temporality at the exporter",
 	wire.ScaleTooCoarse:     "configure the exporter to use a higher histogram scale",
 	wire.AttributeName:      "rename the attribute at the exporter",

@@ -132,7 +132,7 @@ func (m *metrics) registerSamples(f promauto.Factory) {
 		Name: "muster_ingest_exemplars_refused_total", Help: "Exemplars that were not stored by a quorum and will not be retried. Their samples are not affected.",
 	}, []string{"tenant", "reason"})
 	m.metadata = f.NewCounterVec(prometheus.CounterOpts{
-		Name: "muster_ingest_metadata_total", Help: "Metric metadata entries received, by outcome: known (already stored by a quorum), stored, failed (stored when it is next sent), refused (too long or not UTF-8), ignored (a member runs an older release).",
+		Name: "muster_ingest_metadata_total", Help: "Metric metadata entries received, by outcome: known (already stored by a quorum), stored, failed (stored when it is next sent), refused (too long or not UTF-8).",
 	}, []string{"outcome"})
 }
 
@@ -187,7 +187,7 @@ func (m *metrics) written(tenant string, r *Result) {
 	if r.Samples > 0 { // if the request has no samples, exemplars without a quorum are retried by the sender rather than refused
 		refused("no quorum", r.DeferredExemplars)
 	}
-	refused("a node of an older release is a member", r.IgnoredExemplars)
+	refused("without a value, or of an OTLP gauge", r.IgnoredExemplars)
 }
 
 // HACounts counts the samples of a write by their HA deduplication outcome. Samples stored from a
@@ -215,12 +215,10 @@ func (m *metrics) countGrouped(tenant string, c HACounts) {
 	count("beyond_bounds", c.BeyondBounds)
 }
 
-// Described counts the metric metadata of a request that is not stored because it is already known,
-// invalid or ignored.
+// Described counts the metric metadata of a request that is not stored because it is already known or invalid.
 func (m *metrics) Described(b *wire.Batch) {
 	m.Metadata("known", b.Metadata-len(b.Descriptions.Series))
 	m.Metadata("refused", b.RefusedMetadata)
-	m.Metadata("ignored", b.IgnoredMetadata)
 }
 
 // Metadata counts n metadata entries with the given outcome.

@@ -18,8 +18,7 @@ type Result struct {
 	// Exemplars counts the stored exemplars. Exemplars affect the HTTP status that Answer returns
 	// only if the request has no samples.
 	Exemplars, DeferredExemplars, RefusedExemplars int
-	// IgnoredExemplars counts the exemplars that were ignored because a member does not support
-	// them.
+	// IgnoredExemplars is wire.Batch.IgnoredExemplars.
 	IgnoredExemplars int
 	// Dropped counts the data that relabelling or HA deduplication has dropped. Waiting counts the samples
 	// and exemplars that HA deduplication holds back and a standby sender must retry later, and Waits

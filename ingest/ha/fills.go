@@ -44,7 +44,7 @@ func (c *chooser) recordFills(ctx context.Context, r quorum.Request, senders []s
 	}
 	var open []sender
 	for _, s := range senders {
-		if r.View.RecordsFills && !isRecorded(s, s.group) {
+		if !isRecorded(s, s.group) {
 			open = append(open, s)
 			c.proposeFill(&clusterpb.SenderChoice{
 				Tenant: r.ID, Incarnation: r.Tenant.Incarnation, Group: s.Group, Preferred: s.Name,

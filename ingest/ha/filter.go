@@ -153,7 +153,7 @@ func (f *Filter) Apply(ctx context.Context, r quorum.Request) (v Verdict) {
 	now := r.View.Now(f.cfg.Now())
 	senders := make([]sender, len(b.Senders.List))
 	for k, s := range b.Senders.List {
-		senders[k] = newSender(s, groups.Find(s.Group), now, r.Tenant.HA.Failover, r.View.RecordsFills && !r.View.IsCutOff())
+		senders[k] = newSender(s, groups.Find(s.Group), now, r.Tenant.HA.Failover, !r.View.IsCutOff())
 	}
 	if asked := seriesToAsk(b, senders); len(asked) > 0 {
 		f.judge(ctx, r, senders, asked, now, &v)

@@ -68,18 +68,6 @@ func TestInvalidDataPointLeavesTheOthers(t *testing.T) {
 	}
 }
 
-func TestExponentialHistogramsNeedSupportOfAllMembers(t *testing.T) {
-	md, ms := scopeOf("service.name", "shop")
-	gauge(ms, "a", at, 1)
-	exponentialOf(ms, "size", 3)
-	lim := testLimits
-	lim.FloatsOnly = true
-	l, err := lay(t, encoded(t, md, false), false, lim)
-	if err != nil || len(l.samples) != 1 || l.points.Rejected() != 1 {
-		t.Errorf("%q, %d rejected, %v", l.samples, l.points.Rejected(), err)
-	}
-}
-
 // Prometheus' converter would generate millions of target_info samples between the timestamp 0 and
 // today.
 func TestDataPointWithoutATimeIsRefused(t *testing.T) {
@@ -118,10 +106,5 @@ func TestInvalidExemplarsLeaveTheSamples(t *testing.T) {
 	l := mustLay(t, md)
 	if len(l.samples) != 2 || len(l.exemplars) != 4 || l.batch.IgnoredExemplars != 2 || l.batch.RefusedExemplars.Total() != 1 || l.points.Rejected() != 0 {
 		t.Errorf("%q %q, ignored %d, left out %d, rejected %d", l.samples, l.exemplars, l.batch.IgnoredExemplars, l.batch.RefusedExemplars.Total(), l.points.Rejected())
-	}
-	lim := testLimits
-	lim.SamplesOnly = true
-	if l, err := lay(t, encoded(t, md, false), false, lim); err != nil || len(l.samples) != 2 || len(l.exemplars)+len(l.families) != 0 {
-		t.Errorf("%q %q %v", l.samples, l.exemplars, err)
 	}
 }

@@ -37,7 +37,7 @@ func clusterTimeAgo(v *view.View, d time.Duration) int64 {
 
 // resharded reports whether a tenant has a series limit, and its shards have changed within d.
 func resharded(v *view.View, t view.Tenant, d time.Duration) bool {
-	return v.FindsActive && t.Limits.ActiveSeries > 0 && slices.ContainsFunc(t.FormerRoutes, func(r *clusterpb.Route) bool {
+	return t.Limits.ActiveSeries > 0 && slices.ContainsFunc(t.FormerRoutes, func(r *clusterpb.Route) bool {
 		return r.GetRing() == t.Ring && r.GetEndMs() > clusterTimeAgo(v, d)
 	})
 }

@@ -41,14 +41,6 @@ type View struct {
 	// NewTenant returns the settings that an unknown tenant would get if a write created it. If it
 	// is nil, tenants are created before their writes are validated.
 	NewTenant func(id string) Tenant
-	// FloatsOnly is true if a member may run a release that supports only float samples. All other
-	// data is then refused.
-	FloatsOnly bool
-	// RecordsFills is true if the releases of all members support recording in the control state that an
-	// HA standby's samples were stored in place of the preferred sender's.
-	RecordsFills bool
-	// FindsActive is true if all members can report which series are active on them.
-	FindsActive bool
 	// SourceLabels is true if series get the labels that keep their sources apart: extra_label in all protocols, and the
 	// attributes and temporality of OTLP. SourceLabelsFrom is when that began, in Unix milliseconds, or 0 for always.
 	SourceLabels     bool

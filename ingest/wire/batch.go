@@ -42,9 +42,8 @@ type Batch struct {
 	// Descriptions holds the encoded entries that the Limits.Describe callback chose to keep.
 	Metadata, RefusedMetadata int
 	Descriptions              Descriptions
-	// IgnoredExemplars and IgnoredMetadata count the items that were ignored because of
-	// Limits.SamplesOnly.
-	IgnoredExemplars, IgnoredMetadata int
+	// IgnoredExemplars counts the exemplars of OTLP that have no value or belong to a gauge.
+	IgnoredExemplars int
 	// Senders identifies the HA sender of each series.
 	Senders Senders
 

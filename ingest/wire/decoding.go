@@ -49,8 +49,6 @@ func (w *walker) checkHistograms() {
 	kept := b.natives[:0]
 	for _, n := range b.natives {
 		switch {
-		case w.lim.FloatsOnly:
-			b.Refused.add(NativeHistogram, 1, w.show)
 		case n.bad:
 			b.Refused.add(BadHistogram, 1, func() string { return w.show() + ": " + b.fault.Error() })
 		case n.t < w.lim.LateTime && w.tooOld(n.t):

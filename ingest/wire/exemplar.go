@@ -70,10 +70,6 @@ const exemplarBytes = 32 // memory used by one exemplarEntry
 // the message is malformed or refers to unknown symbols.
 func (w *walker) slowExemplar(f fields) error {
 	b := w.b
-	if w.lim.SamplesOnly {
-		b.IgnoredExemplars++
-		return nil
-	}
 	b.exemplarLabels = b.exemplarLabels[:0]
 	var p point
 	refs := labelRefs{b: b, exemplar: true}

@@ -14,9 +14,6 @@ import (
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 )
 
-// samplesOnly is a set of limits that ignores exemplars and metadata.
-var samplesOnly = Limits{MinTime: anyTime.MinTime, MaxTime: anyTime.MaxTime, SamplesOnly: true}
-
 // exemplarsIn returns the exemplars of a batch, each formatted as "series labels@time=bits".
 func exemplarsIn(t testing.TB, b *Batch) (out []string) {
 	t.Helper()

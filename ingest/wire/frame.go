@@ -37,9 +37,6 @@ import (
 //
 // A frame of kind 1 or 2 may end with the start timestamp of its first sample, in
 // Unix milliseconds, 8 bytes. The highest bit of its kind is then set; see start.go.
-//
-// A member must never receive a kind of frame that its release does not support.
-// Limits.FloatsOnly and Limits.SamplesOnly keep such frames out of a batch.
 const (
 	headerBytes  = 17
 	sampleBytes  = 16

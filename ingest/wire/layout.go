@@ -83,10 +83,6 @@ func (l *Layout) Histogram(ls labels.Labels, began, t int64, h *histogram.Histog
 // its sample.
 func (l *Layout) Exemplars(ls labels.Labels, t int64, list []exemplar.Exemplar) error {
 	b := l.w.b
-	if l.w.lim.SamplesOnly {
-		b.IgnoredExemplars += len(list)
-		return nil
-	}
 	l.collect(ls)
 	for _, e := range list {
 		b.exemplarLabels = b.exemplarLabels[:0]
@@ -112,11 +108,6 @@ func (l *Layout) TenantOf(ls labels.Labels) string {
 // Describe adds the metadata of a metric family. kind is Prometheus' name of the metric type, and tenant is
 // the result of TenantOf.
 func (l *Layout) Describe(tenant, family, kind, help, unit string) error {
-	b := l.w.b
-	if l.w.lim.SamplesOnly {
-		b.IgnoredMetadata++
-		return nil
-	}
 	m := Metadata{Family: bytesOf(family), Help: bytesOf(help), Unit: bytesOf(unit), Tenant: bytesOf(tenant)}
 	if n := slices.Index(metricTypes[:], kind); n > 0 {
 		m.Type = uint8(n)

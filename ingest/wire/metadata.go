@@ -154,10 +154,6 @@ func (d *Descriptions) add(m Metadata) {
 
 // describeV1 decodes a MetricMetadata message of remote write 1.0.
 func (w *walker) describeV1(f fields) error {
-	if w.lim.SamplesOnly {
-		w.b.IgnoredMetadata++
-		return nil
-	}
 	var m Metadata
 	for f.next() {
 		switch {
@@ -200,10 +196,6 @@ func (w *walker) describeOnce(meta []byte) bool {
 
 // describeV2 decodes a remote write 2.0 Metadata message for a series with the given metric name and tenant.
 func (w *walker) describeV2(f fields, name, tenant []byte) error {
-	if w.lim.SamplesOnly {
-		w.b.IgnoredMetadata++
-		return nil
-	}
 	var m Metadata
 	for f.next() {
 		switch {

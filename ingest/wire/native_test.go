@@ -248,13 +248,6 @@ func TestHistogramsHaveTheLimitsOfSamples(t *testing.T) {
 	if got := reasons(&b); len(readAll(t, &b)) != 3 || got[TooOld] != 1 || got[TooNew] != 2 {
 		t.Errorf("refused %v", got)
 	}
-	b = Batch{}
-	if err := WalkV1(body(t, ts), Limits{MinTime: 100, MaxTime: 200, FloatsOnly: true}, &b); err != nil {
-		t.Fatal(err)
-	}
-	if got := reasons(&b); len(readAll(t, &b)) != 1 || got[NativeHistogram] != 5 || b.Histograms != 0 {
-		t.Errorf("floats only: refused %v", got)
-	}
 	for name, lim := range map[string]Limits{"samples": {Samples: 5}, "bytes": {Bytes: 200}} {
 		b = Batch{}
 		var large *TooLarge

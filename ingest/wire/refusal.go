@@ -15,7 +15,6 @@ const (
 	LabelsTooLong
 	TooOld
 	TooNew
-	NativeHistogram
 	NotCumulative
 	ScaleTooCoarse
 	AttributeName
@@ -49,8 +48,6 @@ func (r Reason) String() string {
 		return "older than out_of_order_window"
 	case TooNew:
 		return "further ahead than future_window"
-	case NativeHistogram:
-		return "native histograms are not taken while a node of an older release is a member"
 	case NotCumulative:
 		return "temporality is neither cumulative nor delta"
 	case ScaleTooCoarse:

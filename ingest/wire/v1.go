@@ -24,12 +24,8 @@ type Limits struct {
 	// Names limits the number of labels per series. NameLength and ValueLength limit the bytes of
 	// each label name and value.
 	Names, NameLength, ValueLength int
-	// FloatsOnly refuses native histograms, because some member supports only float samples.
-	FloatsOnly bool
 	// AllowNoName accepts series without a metric name, because relabelling may add one.
 	AllowNoName bool
-	// SamplesOnly ignores exemplars and metadata.
-	SamplesOnly bool
 	// Describe selects the metadata entries to keep; nil keeps all. Its argument points into the
 	// body.
 	Describe func(Metadata) bool

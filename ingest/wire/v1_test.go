@@ -49,13 +49,18 @@ func readAll(t testing.TB, b *Batch) []read {
 	t.Helper()
 	var out []read
 	r := NewReader(b.Frames)
+	exemplars := 0
 	for i := 0; r.Next(); i++ {
+		if r.Kind() == Exemplars {
+			exemplars += r.Samples()
+			continue
+		}
 		if !WellFormed(r.Labels()) {
 			t.Fatalf("labels %q are not well formed", r.Labels())
 		}
 		s := b.Series[i]
 		ls := unmarshal(t, r.Labels())
-		if s.Hash != r.Hash() || ls.Hash() != r.Hash() || int(s.Samples) != r.Samples() || int(s.First) != len(out) {
+		if s.Hash != r.Hash() || ls.Hash() != r.Hash() || int(s.Samples) != r.Samples() || int(s.First) != len(out)+exemplars {
 			t.Fatalf("series %d: %+v, hash %x, %d samples after %d", i, s, r.Hash(), r.Samples(), len(out))
 		}
 		if string(b.Frame(s)) != string(r.Frame()) {
@@ -261,28 +266,6 @@ func TestWalkV1BoundsTheCostOfSmallBodies(t *testing.T) {
 	}
 }
 
-func TestWalkV1CountsIgnoredItems(t *testing.T) {
-	req := &prompb.WriteRequest{
-		Timeseries: []prompb.TimeSeries{{
-			Labels:    []prompb.Label{{Name: "__name__", Value: "up"}},
-			Samples:   one(1, 1),
-			Exemplars: []prompb.Exemplar{{Value: 1}, {Value: 2}},
-		}},
-		Metadata: []prompb.MetricMetadata{{MetricFamilyName: "up"}},
-	}
-	raw, err := req.Marshal()
-	if err != nil {
-		t.Fatal(err)
-	}
-	var b Batch
-	if err := WalkV1(raw, samplesOnly, &b); err != nil {
-		t.Fatal(err)
-	}
-	if b.IgnoredExemplars != 2 || b.IgnoredMetadata != 1 || b.Samples != 1 || b.Refused.Total() != 0 {
-		t.Fatalf("%+v", b)
-	}
-}
-
 func TestWalkV1ReportsMalformedBodies(t *testing.T) {
 	whole := body(t, series(one(1_700_000_000_000, 1), "__name__", "up", "a", "b"))
 	for cut := 1; cut < len(whole); cut++ {
@@ -344,12 +327,10 @@ func FuzzWalkV1(f *testing.F) {
 	var b Batch // the batch is reused across fuzz inputs, as a node reuses it across requests
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		b.Reset()
-		err := WalkV1(raw, samplesOnly, &b)
+		err := WalkV1(raw, anyTime, &b)
 		var req prompb.WriteRequest
 		if oracleErr := req.Unmarshal(raw); oracleErr != nil {
-			// Ignored exemplars and metadata are not decoded, so only errors inside them may go
-			// unnoticed.
-			if err == nil && b.IgnoredMetadata == 0 && b.IgnoredExemplars == 0 {
+			if err == nil {
 				t.Fatalf("Prometheus refuses what we took: %v", oracleErr)
 			}
 			return

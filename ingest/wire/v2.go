@@ -202,22 +202,13 @@ func shortRef(refs []byte, i int) (ref uint32, end int) {
 // fastRest reads the metadata that follows the samples. Series with exemplars take the slow path.
 func (w *walker) fastRest(s []byte) bool {
 	var meta []byte
-	exemplars := 0
 	for len(s) > 0 {
 		f := fields{b: s}
-		if !fastField(&f) {
+		if !fastField(&f) || f.number != 5 || len(meta) > 0 {
 			return false
 		}
-		switch {
-		case f.number == 4 && w.lim.SamplesOnly:
-			exemplars++
-		case f.number == 5 && len(meta) == 0:
-			meta = f.bytes
-		default:
-			return false
-		}
+		meta = f.bytes
 		s = f.b
 	}
-	w.b.IgnoredExemplars += exemplars
 	return len(meta) == 0 || w.describeOnce(meta)
 }

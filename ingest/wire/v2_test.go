@@ -127,23 +127,6 @@ func TestWalkV2RefusesSeriesForTheirLabelsAndKeepsTheOthers(t *testing.T) {
 	}
 }
 
-func TestWalkV2CountsIgnoredItems(t *testing.T) {
-	req := requestV2(series(one(1, 1), "__name__", "up"), series(one(1, 1), "z", "1", "__name__", "up"))
-	for i := range req.Timeseries {
-		ts := &req.Timeseries[i]
-		ts.Samples[0].StartTimestamp = 1_600_000_000_000
-		ts.Exemplars = []writev2.Exemplar{{Value: 1}, {Value: 2}}
-		ts.Metadata = writev2.Metadata{Type: writev2.Metadata_METRIC_TYPE_COUNTER}
-	}
-	var b Batch
-	if err := WalkV2(marshal(t, req), samplesOnly, &b); err != nil {
-		t.Fatal(err)
-	}
-	if b.IgnoredExemplars != 4 || b.IgnoredMetadata != 2 || b.Samples != 2 || b.Refused.Total() != 0 {
-		t.Fatalf("%+v", b)
-	}
-}
-
 func TestWalkV2ReportsErrorsWithTheirOffset(t *testing.T) {
 	good := func(change func(*writev2.Request)) []byte {
 		req := requestV2(series(one(1, 1), "__name__", "up", "a", "b"))
@@ -242,7 +225,13 @@ func oracleV2(raw []byte, req *writev2.Request) (want []read, refused int, ok bo
 			}
 			plain.Histograms = append(plain.Histograms, histogramV1(h))
 		}
-		if len(ts.LabelsRefs)%2 != 0 {
+		refs := []uint32{ts.Metadata.HelpRef, ts.Metadata.UnitRef}
+		odd := len(ts.LabelsRefs)%2 != 0
+		for _, e := range ts.Exemplars {
+			refs = append(refs, e.LabelsRefs...)
+			odd = odd || len(e.LabelsRefs)%2 != 0
+		}
+		if odd || slices.ContainsFunc(refs, func(ref uint32) bool { return ref > 0 && int(ref) >= len(req.Symbols) }) {
 			return nil, 0, false
 		}
 		for i := 0; i < len(ts.LabelsRefs); i += 2 {
@@ -292,12 +281,10 @@ func FuzzWalkV2(f *testing.F) {
 	var b Batch // the batch is reused across fuzz inputs, as a node reuses it across requests
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		b.Reset()
-		err := WalkV2(raw, samplesOnly, &b)
+		err := WalkV2(raw, anyTime, &b)
 		var req writev2.Request
 		if oracleErr := req.Unmarshal(raw); oracleErr != nil {
-			// Ignored exemplars and metadata are not decoded, so only errors inside them may go
-			// unnoticed.
-			if err == nil && b.IgnoredMetadata == 0 && b.IgnoredExemplars == 0 {
+			if err == nil {
 				t.Fatalf("Prometheus refuses what we took: %v", oracleErr)
 			}
 			return
@@ -322,7 +309,7 @@ func FuzzWalkV2(f *testing.F) {
 			t.Fatalf("got %v, refused %d; want %v, %d", got, b.Refused.Total(), want, refused)
 		}
 		var started Batch
-		if err := WalkV2(raw, withStarts(samplesOnly), &started); err != nil || !slices.Equal(readAll(t, &started), want) {
+		if err := WalkV2(raw, withStarts(anyTime), &started); err != nil || !slices.Equal(readAll(t, &started), want) {
 			t.Fatalf("with start timestamps: %v, %v; want %v", err, readAll(t, &started), want)
 		}
 	})

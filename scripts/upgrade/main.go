@@ -1,4 +1,4 @@
-// Upgrade starts clusters of each muster release and upgrades them node by node to the current
+// Upgrade starts clusters of the last release and upgrades them node by node to the current
 // build, under write load (see scripts/upgrade/rollout). With --preserve, it only saves a data
 // directory as a fixture for the tests of later releases.
 package main
@@ -61,7 +61,7 @@ func run(ctx context.Context, binary string, sizes []string) error {
 	if err != nil {
 		return err
 	}
-	releases, err := rollout.Released(ctx, ".", dir)
+	release, err := rollout.LastRelease(ctx, ".", dir)
 	if err != nil {
 		return errors.Join(err, os.RemoveAll(dir))
 	}
@@ -69,21 +69,10 @@ func run(ctx context.Context, binary string, sizes []string) error {
 	say := func(format string, args ...any) {
 		fmt.Fprintf(os.Stderr, "%4.0fs %s\n", time.Since(began).Seconds(), fmt.Sprintf(format, args...))
 	}
-	for _, release := range releases {
-		for _, nodes := range counts {
-			name := fmt.Sprintf("%d nodes of %s", nodes, release.Name)
-			r := &testbed.Run{Binary: binary, Dir: filepath.Join(dir, fmt.Sprintf("%s-%d", release.Name, nodes)), Nodes: nodes, Say: say, Out: os.Stdout}
-			err := rollout.Upgrade{Release: release, AwaitVersion: true}.Run(ctx, r)
-			if err == nil {
-				err = r.Report(name)
-			}
-			if err != nil {
-				return fmt.Errorf("%s: %w\nlogs are in %s", name, err, dir)
-			}
-		}
-		name := release.Name + " with a removal in progress"
-		r := &testbed.Run{Binary: binary, Dir: filepath.Join(dir, release.Name+"-removal"), Say: say, Out: os.Stdout}
-		err := rollout.UpgradeDuringRemoval(ctx, r, release)
+	for _, nodes := range counts {
+		name := fmt.Sprintf("%d nodes of %s", nodes, release.Name)
+		r := &testbed.Run{Binary: binary, Dir: filepath.Join(dir, fmt.Sprintf("%s-%d", release.Name, nodes)), Nodes: nodes, Say: say, Out: os.Stdout}
+		err := rollout.Upgrade{Release: release, AwaitVersion: true}.Run(ctx, r)
 		if err == nil {
 			err = r.Report(name)
 		}

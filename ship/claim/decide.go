@@ -36,8 +36,6 @@ type facts struct {
 	listing *catalogue.Header
 	// cached is this node's latest catalogue, or nil.
 	cached *catalogue.Header
-	// mixed is true while a member runs release 0.6.0.
-	mixed bool
 }
 
 func lastRecovery(c *clusterpb.Cluster) *clusterpb.LostHistory {

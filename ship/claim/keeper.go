@@ -117,7 +117,7 @@ func (k *Keeper) round(ctx context.Context) error {
 // the backups of its data directory, and when a member's bucket has a new address, which may be that of a copy.
 func (k *Keeper) isDue(r *reading) bool {
 	switch {
-	case r.behind != "" || !k.cfg.Cluster.State().Supports(state.BucketClaims) || !k.cfg.Renews():
+	case r.behind != "" || !k.cfg.Renews():
 		return false
 	case !proto.Equal(r.held, r.claim):
 		return true
@@ -275,7 +275,6 @@ func (k *Keeper) decide(r *reading, f facts, last *reading) {
 	f.now = k.cfg.Cluster.Time().UnixMilli()
 	f.cluster = st.Cluster()
 	f.revision = st.Revision()
-	f.mixed = health.HasOlderRelease(st, k.cfg.Cluster.Health(), state.BucketClaims)
 	if cached := k.cfg.Catalogue.Latest(); cached != nil {
 		f.cached = &cached.Header
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
 
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/state/statetest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship/catalogue"
@@ -38,7 +37,6 @@ func newBed(t *testing.T) *bed {
 	b := &bed{t: t, now: time.UnixMilli(1e12), bucket: objstore.NewInMemBucket()}
 	b.Cluster = statetest.New(t, b.Time, nil)
 	b.Join("n2")
-	b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.BucketClaims)})
 	b.renewer = b.newKeeper("n1")
 	predecessor := record{Instance: 1, Counter: 1, Nonce: "one"}
 	require.NoError(t, predecessor.write(t.Context(), b.bucket, b.id(), nil))

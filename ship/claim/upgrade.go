@@ -57,7 +57,7 @@ func (f facts) updateProvisional(c *clusterpb.BucketClaim, isFirst bool) {
 
 // upgradeWaitEnd returns the time until which a claim allows no destruction, or 0.
 func (f facts) upgradeWaitEnd(c *clusterpb.BucketClaim) int64 {
-	if f.mixed || !isProvisional(c) || !f.isUpgradedWithin(silence) {
+	if !isProvisional(c) || !f.isUpgradedWithin(silence) {
 		return 0
 	}
 	return f.upgrade().ReplacedMs + silence.Milliseconds()

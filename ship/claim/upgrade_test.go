@@ -23,7 +23,6 @@ func TestOnlyAnUpgradeFromAReleaseWithoutClaimsDelaysDestruction(t *testing.T) {
 		"a new cluster":                 {facts: facts{listing: &catalogue.Header{Instance: 1, ListedMs: now}}},
 		"a new bucket":                  {facts: facts{cached: old}},
 		"an upgrade from 0.7.0":         {held: &clusterpb.BucketClaim{Instance: 1}, facts: facts{listing: old}},
-		"a member still runs 0.6.0":     {facts: facts{listing: old, mixed: true}},
 		"a full bucket, later":          {facts: facts{listing: old, cached: replaced(now - silence.Milliseconds())}},
 		"a clock was ahead":             {facts: facts{listing: replaced(now + 1e8)}},
 		"an upgrade":                    {facts: facts{listing: old}, waits: true},

@@ -161,7 +161,7 @@ func isUnwanted(st *state.State, b *catalogue.Block, now time.Time) bool {
 func (p *Cleaner) reopenErasures(ctx context.Context) error {
 	audit, listed := p.cfg.Marker.Inventory.Audit, p.cfg.Marker.Inventory.Catalogue()
 	st := p.cfg.Cluster.State()
-	if audit == nil || audit.Former == nil || !st.Supports(state.MissingBlocks) {
+	if audit == nil || audit.Former == nil {
 		return nil
 	}
 	var changes []*clusterpb.ChangeDeletion

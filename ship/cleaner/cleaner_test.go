@@ -19,7 +19,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
 
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/state/statetest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship/catalogue"
@@ -85,7 +84,6 @@ type fixture struct {
 func newFixture(t *testing.T) *fixture {
 	f := &fixture{t: t, now: time.Now(), bucket: &faultyBucket{InMemBucket: objstore.NewInMemBucket()}}
 	f.fakeCluster = &fakeCluster{Cluster: statetest.New(t, f.clock, nil), leader: "n1", healths: []*clusterpb.Health{liveMember("n1", true)}}
-	f.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion})
 	return f
 }
 

@@ -61,7 +61,6 @@ func newWorkerBed(t *testing.T) *workerBed { return workerBedWith(t, row(2, day)
 
 func workerBedWith(t *testing.T, blocks []catalogue.Block) *workerBed {
 	b := &workerBed{Cluster: statetest.New(t, time.Now, nil), InMemBucket: objstore.NewInMemBucket()}
-	b.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion})
 	b.setHistory(state.HistoryManage)
 	owner := b.PutTenant("a")
 	for i := range blocks {

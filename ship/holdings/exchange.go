@@ -11,7 +11,6 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/fanout"
-	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -147,7 +146,7 @@ func (e *Exchange) fetch(ctx context.Context, nowMs int64) {
 	}
 	responses, _ := e.call.DoSome(ctx, nowMs, e.isOther)
 	untagged := slices.ContainsFunc(responses, func(r fanout.Response[facts]) bool { return !r.Body.Tagged })
-	e.noteReleases(untagged || health.HasOlderRelease(e.cfg.State(), e.cfg.Health(), state.SharedOutages))
+	e.noteReleases(untagged)
 	e.cfg.Record.update(func(f *facts) {
 		for _, response := range responses {
 			f.merge(response.Body)

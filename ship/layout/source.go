@@ -33,9 +33,9 @@ type ImportTarget struct {
 // ImportTargetOf returns a tenant's ImportTarget.
 func ImportTargetOf(st *state.State, t *clusterpb.Tenant) ImportTarget {
 	return ImportTarget{
-		Cluster: st.Cluster().GetId(), Tenant: t.GetId(), Incarnation: t.GetIncarnation(), ExactNames: st.Supports(state.ExactNames),
+		Cluster: st.Cluster().GetId(), Tenant: t.GetId(), Incarnation: t.GetIncarnation(), ExactNames: true,
 		Labels:    catalogue.Labels{Tenant: st.Settings().GetTenantLabel(), Replica: st.Settings().GetReplicaLabel()},
-		LastFinal: DeletionsOf(t).LastFinal(), BlockForms: st.Supports(state.BlockForms),
+		LastFinal: DeletionsOf(t).LastFinal(), BlockForms: true,
 	}
 }
 

@@ -123,9 +123,6 @@ func (a *Audit) run(ctx context.Context, n *Inventory, c *catalogue.Catalogue) e
 
 // checkedLocations returns catalogue.Header.Locations. Without a former value, it assumes that the bucket has not moved.
 func (a *Audit) checkedLocations() string {
-	if !a.State.Supports(state.MissingBlocks) { // older releases never report
-		return ""
-	}
 	former := cmp.Or(a.Former, &catalogue.Catalogue{}).Locations
 	for _, r := range a.Members {
 		if !r.IsComplete() {

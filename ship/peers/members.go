@@ -88,7 +88,7 @@ func (m *Members) Reports(ctx context.Context, heard map[string]int64) map[strin
 func (m *Members) CanOutvote(w layout.Window, absent []string) bool {
 	st := m.state()
 	t := st.TenantWithData(w.Tenant)
-	return t != nil && st.Supports(state.Rulings) && coverage.CanOutvote(st, t, coverage.PeriodOf(w.MinTime, w.MaxTime-1), time.Now().UnixMilli(), absent)
+	return t != nil && coverage.CanOutvote(st, t, coverage.PeriodOf(w.MinTime, w.MaxTime-1), time.Now().UnixMilli(), absent)
 }
 
 // Quorum implements ship.Members.

@@ -16,7 +16,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
@@ -165,7 +164,6 @@ func TestProbesFindAnOutageWithoutAlerts(t *testing.T) {
 		f.use("/hang")
 		f.join("n2", "/flaky")
 		require.Empty(t, f.reportAfter(time.Minute).Unreachable, "a cluster without rules sends no probes")
-		f.cluster.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion})
 		f.cluster.Apply(&clusterpb.PutRules{Tenant: "a", Files: []*clusterpb.RuleFile{{Namespace: "f", Text: "x", Rules: 1, AlertingRules: 1}}})
 		u := f.reportAfter(10 * time.Minute).Unreachable[0]
 		require.True(t, u.Relayed)

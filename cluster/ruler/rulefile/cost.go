@@ -26,8 +26,6 @@ type Cost struct {
 	// Queries is true if a template may run a query. RangesQuery and RangesLabels are true if a template ranges over a
 	// query's result or over the alert's labels.
 	Queries, RangesQuery, RangesLabels bool
-	// DefinesTemplates is true if a template uses define or block.
-	DefinesTemplates bool
 	// Patterns holds the templates' regular expressions.
 	Patterns []string
 	// UnknownFields has an error for each template that reads a field that does not exist, and so expands to an error.

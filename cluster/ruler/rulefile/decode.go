@@ -29,8 +29,6 @@ type File struct {
 	Documents []*yaml.Node
 	// ExpandedBytes is the size with YAML aliases expanded, and with each group's labels copied to its rules.
 	ExpandedBytes int
-	// MimirField is "namespace" or "evaluation_delay" if the file has such a field.
-	MimirField string
 	// IgnoredFields has the names of the file's fields of vmalert that have no effect, once each.
 	IgnoredFields []string
 
@@ -107,14 +105,6 @@ func (f *File) list(p Position, visit func(*yaml.Node) error) func(*yaml.Node) e
 	}
 }
 
-// mimirField returns a function that decodes a field that Prometheus does not have.
-func (f *File) mimirField(p Position, name string, into any) func(*yaml.Node) error {
-	return func(n *yaml.Node) error {
-		f.MimirField = name
-		return p.scalar(n, name, into)
-	}
-}
-
 func (f *File) addDocument(n *yaml.Node) error {
 	var p Position
 	switch kind := peek(n, "kind"); kind {
@@ -133,7 +123,7 @@ func (f *File) addGroups(n *yaml.Node) error {
 	p := Position{Parts: map[string]int{}}
 	return p.decode(n, targets{
 		"groups":    f.list(p, f.addGroup),
-		"namespace": f.mimirField(p, "namespace", new(string)), // only Split uses the value
+		"namespace": new(string), // Mimir's field, whose value only Split uses
 	})
 }
 
@@ -150,8 +140,8 @@ func (f *File) addGroup(n *yaml.Node) error {
 	}
 	err := f.decodeWith(vmalertGroupFields, p, n, targets{
 		"name": &g.Name, "interval": &g.Interval, "query_offset": &g.QueryOffset, "limit": &g.Limit, "labels": &g.Labels, "rules": f.list(p, addRule),
-		"evaluation_delay":          f.mimirField(p, "evaluation_delay", &delay),
-		"partial_response_strategy": nil, // Thanos' field has no effect, because rules never use partial results
+		"evaluation_delay":          &delay, // Mimir's name for query_offset
+		"partial_response_strategy": nil,    // Thanos' field has no effect, because rules never use partial results
 	})
 	g.QueryOffset = cmp.Or(g.QueryOffset, delay)
 	errs := []error{err}

@@ -1,7 +1,6 @@
 package rulefile
 
 import (
-	"strconv"
 	"strings"
 	"text/template/parse"
 )
@@ -28,9 +27,6 @@ type namedTemplate struct {
 
 // define replaces the named templates with the trees that a text has defined.
 func (a *analysis) define(trees map[string]*parse.Tree, text string) {
-	if strings.Contains(text, strconv.Quote(rootName)) { // the parser drops an empty definition of the root
-		a.DefinesTemplates = true
-	}
 	a.named = namedTemplates{byName: map[string]*namedTemplate{}, bytesLeft: maxInclusion * len(text)}
 	for name, tree := range trees {
 		if name == rootName {
@@ -39,7 +35,6 @@ func (a *analysis) define(trees map[string]*parse.Tree, text string) {
 		if strings.HasPrefix(name, rootName) { // a call could reach the label's own template
 			a.refuse("the name of a template must not start with %s: rename it", rootName)
 		}
-		a.DefinesTemplates = true
 		a.named.byName[name] = &namedTemplate{body: tree.Root, bytes: len(tree.Root.String())}
 	}
 }

@@ -26,15 +26,21 @@ type Cluster struct {
 	state *state.State
 }
 
-// New creates a cluster with the single node n1. Its default ring has one replica and four slots.
+// New creates a cluster of the newest version with the single node n1. Its default ring has one replica and four slots.
 // nil settings mean the defaults. now provides the command timestamps.
 func New(t testing.TB, now func() time.Time, settings *clusterpb.Settings) *Cluster {
+	t.Helper()
+	return NewAt(t, state.NewestVersion, now, settings)
+}
+
+// NewAt is New for a test of what a cluster keeps from an older cluster version.
+func NewAt(t testing.TB, version uint32, now func() time.Time, settings *clusterpb.Settings) *Cluster {
 	t.Helper()
 	c := From(t, now, state.EmptyState())
 	id := StoreID("n1")
 	c.Apply(&clusterpb.InitCluster{
 		Name: "test", Id: strings.Repeat("0a", 16), Member: member("n1"), StoreId: id[:],
-		Settings: settings, ReplicationFactor: 1, Slots: 4,
+		Settings: settings, ReplicationFactor: 1, Slots: 4, ClusterVersion: version,
 	})
 	return c
 }

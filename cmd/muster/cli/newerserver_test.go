@@ -35,6 +35,7 @@ func onNewerServer(t *testing.T, args ...string) (code int, output string, chang
 		tenantsPath: `{"tenants":[` + newerTenantA + `,` + newerTenantB + `]}`, tenantPath("a"): newerTenantA,
 		ringsPath: `{"rings":[` + newerRing + `]}`, ringPath("default"): newerRing, settingsPath: newerSettings,
 		membersPath: `{"members":[{"name":"n1","state":"active","new":1}]}`, statusPath: `{"new":1}`,
+		deletionsPath: `{"deletions":[]}`,
 	}
 	var mu sync.Mutex
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

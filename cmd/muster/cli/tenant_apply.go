@@ -18,9 +18,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
-	"github.com/muster-metrics/muster/api/clusterstatus"
 	"github.com/muster-metrics/muster/api/usertext"
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cmd/muster/cli/fields"
 )
 
@@ -162,16 +160,9 @@ func applyTenants(c *cli.Context, std stdio, wanted []fields.Tenant) error {
 }
 
 // markPruned makes the plan's deletions record that they come from --prune, and its creations undelete
-// the tenants with that record. It changes nothing before cluster version 8.
+// the tenants with that record.
 func (p *tenantPlan) markPruned(c *cli.Context) error {
 	if p.Created+p.Deleted == 0 {
-		return nil
-	}
-	status, err := fetch[clusterstatus.Status](c, statusPath)
-	if err != nil {
-		return err
-	}
-	if status.ClusterVersion < uint32(state.PrunedTenants) {
 		return nil
 	}
 	deletions, err := allPages[admin.Deletion](c, deletionsPath, "deletions", url.Values{})

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -39,26 +38,37 @@ func TestADataDirectoryOfEachReleaseOpens(t *testing.T) {
 			})
 			inventory, err := rollout.Unpack(archive, b.dir)
 			require.NoError(t, err)
-			require.NotEmpty(t, inventory.Answers)
 			b.start(0)
-			cli := func(_ context.Context, args ...string) (out, msg string, code int) { return b.try(0, args...) }
-			require.Empty(t, rollout.CLI(cli).Changed(t.Context(), inventory.Answers))
+			b.requireRecordedAnswers(inventory.Answers, 0)
 			b.settle()
 			require.Greater(t, time.Until(b.nodes[0].node.Cluster.Credentials().Expires()), time.Hour, "a certificate that had run out is renewed")
-			testkit.Eventually(b.t, "the cluster speaks the newest version", func() error {
-				if now, newest := b.nodes[0].node.Cluster.State().Version(), uint32(state.NewestVersion); now != newest {
-					return fmt.Errorf("%d, want %d", now, newest)
-				}
-				return nil
-			})
-			require.Empty(t, rollout.CLI(cli).Changed(t.Context(), inventory.Answers))
+			b.awaitNewestVersion()
+			b.requireRecordedAnswers(inventory.Answers, 0)
 			daily, err := filepath.Glob(filepath.Join(b.nodes[0].cfg.DataDir, "snapshots", "*.snapshot"))
 			require.NoError(t, err)
 			require.NotEmpty(t, daily)
 			b.cli(0, "snapshot", "restore", daily[0], "--dry-run")
 			b.checkOldTokens(inventory)
+			checkOldBackup(t, daily[0], inventory)
 		})
 	}
+}
+
+// checkOldBackup creates a cluster from a release's backup, which must have the tenants and their tokens.
+func checkOldBackup(t *testing.T, backup string, e *rollout.Inventory) {
+	t.Helper()
+	b := emptyBed(t, 1)
+	b.start(0)
+	b.cli(0, "cluster", "init", "--from-snapshot", backup)
+	testkit.Eventually(t, "the restored node is ready", b.nodes[0].node.Ready.Err)
+	b.cli(0, "cluster", "accept-loss") // a backup has no samples
+	require.EqualValues(t, state.NewestVersion, b.nodes[0].node.Cluster.State().Version())
+	for _, id := range []string{"team-a", "team-b", "solo", "resting"} {
+		require.NotNil(t, b.nodes[0].node.Cluster.State().Tenant(id), id)
+	}
+	require.Contains(t, b.cli(0, "tenant", "show", "team-b"), "labeldrop")
+	b.cli(0, "settings", "set", "tenant_auth=token")
+	b.checkOldWriter(e)
 }
 
 // checkOldTokens checks that the tokens issued by the old release are accepted.
@@ -68,6 +78,12 @@ func (b *bed) checkOldTokens(e *rollout.Inventory) {
 	require.NoError(b.t, os.WriteFile(file, []byte(e.Operator), 0o600))
 	out := b.cli(0, "settings", "set", "tenant_auth=token", "--server", "https://"+b.nodes[0].cfg.HTTP, "--token-file", file, "-o", "json")
 	require.True(b.t, json.Valid([]byte(out)), out)
+	b.checkOldWriter(e)
+}
+
+// checkOldWriter checks that the old release's tenant token, and nothing else, lets a sender write.
+func (b *bed) checkOldWriter(e *rollout.Inventory) {
+	b.t.Helper()
 	raw := snappy.Encode(nil, body(batch("m", 1, time.Now().UnixMilli())...))
 	testkit.Eventually(b.t, "a tenant's token lets it write", func() error {
 		if status, text := b.post(0, "", raw); status != 401 {
@@ -79,19 +95,4 @@ func (b *bed) checkOldTokens(e *rollout.Inventory) {
 		return nil
 	})
 	require.Equal(b.t, map[string]float64{"{}": 1}, b.query(0, "-t", "fresh", "count(m)"))
-}
-
-func TestSeriesCommandsNeedClusterVersion6(t *testing.T) {
-	t.Parallel()
-	b := emptyBed(t, 1, func(c *server.Config) { c.BlockDuration, c.Timing.Upgrade = rollout.BlockDuration, time.Hour })
-	_, err := rollout.Unpack(filepath.Join(releasedIn, "373525d.tar.gz"), b.dir)
-	require.NoError(t, err)
-	b.start(0)
-	b.cli(0, "tenant", "create", "new")
-	for _, line := range []string{"delete m", "delete m --dry-run", "undelete 1", "forget 1", "forget 1 --force", "deletions"} {
-		_, msg, code := b.try(0, wordsOf("series "+line+" -t new")...)
-		require.Equal(t, exitConflict, code, "%s: %s", line, msg)
-		require.Contains(t, msg, "needs cluster version 6")
-		require.Contains(t, msg, "upgrade all members")
-	}
 }

@@ -32,7 +32,7 @@ import (
 var releasedIn = filepath.Join("testdata", "released")
 
 // TestNothingThatWasReleasedIsMissing checks that the program still has the public interface of
-// each release: commands, flags, environment variables, routes with parameters and fields, gRPC
+// the last release: commands, flags, environment variables, routes with parameters and fields, gRPC
 // methods, and metrics with labels. MUSTER_RELEASE=NAME records the current interface as a new
 // release.
 func TestNothingThatWasReleasedIsMissing(t *testing.T) {

@@ -38,6 +38,8 @@ func (r *readiness) Failed() []string {
 		lines = append(lines, clusterstatus.DismissedText(r.cluster.Dismissal()))
 	case st.Member(r.name) == nil:
 		lines = append(lines, "is not a member yet")
+	case st.IsHeld():
+		return append([]string{st.HoldReason()}, r.cluster.Problems()...)
 	case st.Member(r.name).GetState() == clusterpb.MemberState_JOINING:
 		lines = append(lines, "is joining")
 	case st.Member(r.name).GetState() == clusterpb.MemberState_REMOVING:
@@ -82,6 +84,9 @@ func (r *readiness) refusesWrites() string {
 	if err := r.cluster.Dismissal(); err != nil {
 		return err.Error()
 	}
+	if why := r.cluster.State().HoldReason(); why != "" {
+		return why
+	}
 	if r.cluster.Drains() {
 		return r.drainingText()
 	}
@@ -115,6 +120,8 @@ func (r *readiness) refusesReads() error {
 		return errors.New(clusterstatus.DismissedText(r.cluster.Dismissal())) // this node was removed from the cluster, and other nodes serve its samples
 	case r.cluster.State().Member(r.name) == nil:
 		return errors.New("is not a member yet")
+	case r.cluster.State().IsHeld():
+		return errors.New(r.cluster.State().HoldReason())
 	case !r.replayed.Load():
 		return errors.New("tenant WALs are being replayed")
 	case r.cluster.Doubt() != "":
@@ -183,6 +190,9 @@ func (r *readiness) serveOperators(w http.ResponseWriter, req *http.Request) {
 // ServeHTTP responds with the readiness and its reasons.
 func (r *readiness) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	lines := r.Failed()
+	if reason := r.hold(); reason != "" {
+		lines = append([]string{reason}, r.cluster.Problems()...)
+	}
 	trouble, all := r.storageRefusal()
 	if all {
 		lines = append(lines, trouble) // a node whose TSDB refuses all samples is not ready, although its store port keeps serving reads

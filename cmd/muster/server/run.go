@@ -71,7 +71,7 @@ func (n *Node) Run(ctx context.Context) error {
 
 	front, frontCtx := errgroup.WithContext(ctx)
 	n.ports.Serve(front)
-	front.Go(func() error { return n.openTenants(frontCtx) })
+	front.Go(func() error { return n.afterHold(frontCtx, n.openTenants) })
 	front.Go(func() error {
 		if err := n.entry.enter(frontCtx); err != nil {
 			return err
@@ -106,7 +106,6 @@ func (n *Node) Run(ctx context.Context) error {
 // runComponents starts the background components in g.
 func (n *Node) runComponents(ctx context.Context, g *errgroup.Group) {
 	components := []func(context.Context) error{
-		n.Cluster.Run,
 		n.TSDB.Run,
 		n.ingest.Run,
 		n.Custodian.Run,
@@ -135,14 +134,16 @@ func (n *Node) runComponents(ctx context.Context, g *errgroup.Group) {
 	if n.bucketReads.HasGateways() {
 		components = append(components, n.bucketReads.Run)
 	}
+	components = append(components, func(ctx context.Context) error { n.awaitLeader(ctx); return nil })
+	g.Go(func() error { return n.Cluster.Run(ctx) })
+	g.Go(func() error { n.awaitHoldsEnd(ctx); return nil })
 	for _, run := range components {
-		g.Go(func() error { return run(ctx) })
+		g.Go(func() error { return n.afterHold(ctx, run) })
 	}
 	if n.entry.bootstrap != nil {
 		admission := &bootstrap.Admission{Cluster: n.Cluster, Complete: n.prom.CheckComplete, Started: time.Now()}
 		g.Go(func() error { return n.entry.serveSecret(ctx, n.Door, admission) })
 	}
-	g.Go(func() error { n.awaitLeader(ctx); return nil })
 }
 
 // awaitLeader waits until a leader has confirmed this node's stored control state, and logs why it

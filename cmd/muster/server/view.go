@@ -46,9 +46,6 @@ func (v *viewBuilder) build(st *state.State) *view.View {
 		Revision:         st.Revision(),
 		SlotsChanged:     moved,
 		AutoCreate:       st.Settings().GetAutoCreateTenants(),
-		FloatsOnly:       !st.Supports(state.NonFloatSamples),
-		RecordsFills:     st.Supports(state.RecordedFills),
-		FindsActive:      st.Supports(state.MovedSeries),
 		SourceLabels:     st.Supports(state.SourceLabels),
 		SourceLabelsFrom: st.Cluster().GetSourceLabelsMs(),
 		SplitLabel:       st.Settings().GetSplitTenantLabel(),
@@ -67,16 +64,14 @@ func (v *viewBuilder) build(st *state.State) *view.View {
 		NotReady:    v.notReady,
 		CutOff:      v.cutOff,
 	}
-	if out.SplitLabel != "" && st.Supports(state.SplitMetadata) {
+	if out.SplitLabel != "" {
 		out.SharedSender = sharedSender
 	}
-	if st.Supports(state.LateSamples) {
-		out.MaxSampleAge = func(at time.Time) time.Duration {
-			// The limit on sample age changes at times taken from the leader's clock. This node's clock may be
-			// slightly behind, so also consider the limit that applies one second from now. Reads allow a larger
-			// margin.
-			return time.Duration(st.AcceptedAge(at.UnixMilli(), at.Add(time.Second).UnixMilli())) * time.Millisecond
-		}
+	out.MaxSampleAge = func(at time.Time) time.Duration {
+		// The limit on sample age changes at times taken from the leader's clock. This node's clock may be
+		// slightly behind, so also consider the limit that applies one second from now. Reads allow a larger
+		// margin.
+		return time.Duration(st.AcceptedAge(at.UnixMilli(), at.Add(time.Second).UnixMilli())) * time.Millisecond
 	}
 	if own := st.StoreByID(v.storeID[:]); own != nil && st.Holder(ring.Store(own.GetNumber())) != nil {
 		out.Self = ring.Store(own.GetNumber())
@@ -103,10 +98,8 @@ func tenantOf(st *state.State, rules *relabelCache, t *clusterpb.Tenant) view.Te
 		PromoteScopes:    c.PromoteScopes,
 		Limits:           c.Limits,
 		HA:               st.HA(t),
+		Backlog:          time.Duration(state.OutageBacklog) * time.Millisecond,
 		Groups:           t.GetSenderGroups(),
-	}
-	if st.Supports(state.LateSamples) {
-		tenant.Backlog = time.Duration(state.OutageBacklog) * time.Millisecond
 	}
 	tenant.Relabel, tenant.Unready = rules.get(c.Relabel)
 	return tenant

@@ -22,11 +22,9 @@ func TestViewCorrectsTheClock(t *testing.T) {
 	}
 }
 
-// A cluster created by an older release has a two-hour out-of-order window in its control state. That
-// window applies until the cluster is upgraded to a version that can accept older samples.
-func TestBacklogsAreTakenOnceAllNodesCan(t *testing.T) {
+func TestTheViewAcceptsTheBacklogThatReadsExpect(t *testing.T) {
 	init := &clusterpb.InitCluster{
-		Name: "c", Id: strings.Repeat("0a", 16), ReplicationFactor: 1, Slots: 4, ClusterVersion: 2,
+		Name: "c", Id: strings.Repeat("0a", 16), ReplicationFactor: 1, Slots: 4, ClusterVersion: state.NewestVersion,
 		Member:  &clusterpb.Member{Name: "n1", Address: "127.0.0.1:1", KeyHash: make([]byte, 32)},
 		StoreId: []byte("0123456789abcdef"), Settings: state.DefaultSettings(),
 	}
@@ -35,9 +33,8 @@ func TestBacklogsAreTakenOnceAllNodesCan(t *testing.T) {
 		cmd               *clusterpb.Command
 		backlog, lateness time.Duration
 	}{
-		{&clusterpb.Command{Change: &clusterpb.Command_Init{Init: init}}, 0, 0},
-		{&clusterpb.Command{Change: &clusterpb.Command_PutTenant{PutTenant: &clusterpb.PutTenant{Id: "a"}}}, 0, 0},
-		{&clusterpb.Command{Change: &clusterpb.Command_RaiseVersion{RaiseVersion: &clusterpb.RaiseVersion{Version: 3}}}, 24 * time.Hour, 130 * time.Minute},
+		{&clusterpb.Command{Change: &clusterpb.Command_Init{Init: init}}, 0, 130 * time.Minute},
+		{&clusterpb.Command{Change: &clusterpb.Command_PutTenant{PutTenant: &clusterpb.PutTenant{Id: "a"}}}, 24 * time.Hour, 130 * time.Minute},
 		{&clusterpb.Command{Change: &clusterpb.Command_AcceptLate{AcceptLate: &clusterpb.AcceptLate{LatenessMs: 16 * 3_600_000, ForMs: 3_600_000}}}, 24 * time.Hour, 16 * time.Hour},
 	} {
 		c.cmd.TimeMs = at.UnixMilli()
@@ -47,32 +44,11 @@ func TestBacklogsAreTakenOnceAllNodesCan(t *testing.T) {
 		}
 		st = next
 		v := newViewBuilder([16]byte{1}, func() time.Duration { return 0 }, nil).build(st)
-		if tn, _ := v.Tenant("a"); tn.Backlog != c.backlog || (v.MaxSampleAge != nil) != (c.lateness > 0) {
+		if tn, _ := v.Tenant("a"); tn.Backlog != c.backlog {
 			t.Fatalf("step %d: samples up to %v old are taken", i, tn.Backlog)
 		}
-		if c.lateness > 0 && v.MaxSampleAge(at.Add(-time.Millisecond)) != c.lateness { // this node's clock is slightly behind the leader's
+		if v.MaxSampleAge(at.Add(-time.Millisecond)) != c.lateness { // this node's clock is slightly behind the leader's
 			t.Fatalf("step %d: reads know of samples up to %v old", i, v.MaxSampleAge(at))
-		}
-	}
-}
-
-// Members at cluster version 1 cannot decode replicated histograms, so the write path must accept
-// only float samples.
-func TestViewOfAnOldClusterIsOfFloatsOnly(t *testing.T) {
-	now := func() time.Duration { return 0 }
-	st := state.EmptyState()
-	for version, want := range map[uint32]bool{0: true, 1: true, 2: false, 3: false} {
-		init := &clusterpb.InitCluster{
-			Name: "c", Id: strings.Repeat("0a", 16), ReplicationFactor: 1, Slots: 4, ClusterVersion: version,
-			Member:  &clusterpb.Member{Name: "n1", Address: "127.0.0.1:1", KeyHash: make([]byte, 32)},
-			StoreId: []byte("0123456789abcdef"),
-		}
-		next, res := st.Apply(1, &clusterpb.Command{Change: &clusterpb.Command_Init{Init: init}})
-		if res.Refusal != nil {
-			t.Fatal(res.Refusal)
-		}
-		if got := newViewBuilder([16]byte{1}, now, nil).build(next).FloatsOnly; got != want {
-			t.Errorf("cluster version %d: floats only is %t", version, got)
 		}
 	}
 }
@@ -92,7 +68,7 @@ func TestWritesWaitForAForgottenDeletion(t *testing.T) {
 		st = next
 	}
 	apply(&clusterpb.Command{Change: &clusterpb.Command_Init{Init: &clusterpb.InitCluster{
-		Name: "c", Id: strings.Repeat("0a", 16), ReplicationFactor: 1, Slots: 4, ClusterVersion: 6,
+		Name: "c", Id: strings.Repeat("0a", 16), ReplicationFactor: 1, Slots: 4, ClusterVersion: state.NewestVersion,
 		Member:  &clusterpb.Member{Name: "n1", Address: "127.0.0.1:1", KeyHash: make([]byte, 32)},
 		StoreId: []byte("0123456789abcdef"), Settings: state.DefaultSettings(),
 	}}})

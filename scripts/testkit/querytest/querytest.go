@@ -16,7 +16,6 @@ import (
 
 	"github.com/muster-metrics/muster/api/prom"
 	"github.com/muster-metrics/muster/cluster/read"
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cmd/muster/cli/remote"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
@@ -49,7 +48,6 @@ type Node struct {
 func New(t testing.TB) *Node {
 	n := &Node{Cluster: apitest.New(t, Now, 1), t: t, dir: t.TempDir()}
 	n.Apply(&clusterpb.PutRing{Name: "main", Tenants: []string{"*"}, ReplicationFactor: 1, Slots: 16})
-	n.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion})
 	n.key = n.AddTenant(Tenant)
 	n.start()
 	return n

@@ -15,10 +15,47 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 )
 
-// documented lists CLI commands from the documentation of every release, including
+// documented lists CLI commands from the documentation of the last release, including
 // invalid uses. Together they leave the cluster unchanged. DIR stands for a temporary directory,
 // and MADE for the ID of the last created token.
 var documented = []string{
+	"health", "health --ready", "cluster blocks", "cluster queries", "cluster forget-founder --dry-run",
+	"tenant create doc-u --if-not-exists --retention 30d", "tenant create doc-u --if-not-exists --retention 30d",
+	"tenant usage", "tenant usage doc-u", "tenant relabel doc-u up",
+	"tenant delete doc-u", "tenant list --deleted", "tenant undelete doc-u --dry-run", "tenant undelete doc-u", "tenant delete doc-u --now",
+	"ring create doc-u --tenants doc-u --if-not-exists", "ring create doc-u --tenants doc-u --if-not-exists", "ring delete doc-u",
+	"token create --role node --ttl 1h --uses 3", "token revoke MADE",
+	"tenant create doc-p --ha --ha-failover 20s --experimental-functions", "tenant show doc-p", "tenant usage doc-p", "tenant delete doc-p --now",
+	"cluster verify --compare 1h",
+	"tenant create doc-s --shards 2 --bucket-retention 1y", "tenant show doc-s", "tenant ring doc-s", "tenant set doc-s --shards 3",
+	"tenant set doc-s --retention 1d --now", "tenant token create doc-s --access read", "tenant token revoke doc-s MADE", "tenant delete doc-s --now",
+	"cluster accept-loss --dry-run",
+	"tenant create doc-d --durability fsync", "tenant show doc-d", "tenant set doc-d --durability default",
+	"series delete --tenant team-a kept --dry-run", "series delete --tenant doc-d up", "series deletions --tenant doc-d",
+	"series undelete --tenant doc-d 1", "series forget --tenant doc-d 1", "bucket import --tenant doc-d DIR --dry-run",
+	"tenant delete doc-d --now",
+	"tenant create doc-r", "rules list", "rules list --tenant doc-r",
+	"rules apply --tenant doc-r DIR/rules.yaml --dry-run", "rules apply --tenant doc-r DIR/rules.yaml", "rules apply --tenant doc-r DIR/tenants.yaml",
+	"rules show --tenant doc-r rules", "rules show --tenant doc-r nosuch", "rules delete --tenant doc-r rules",
+	"bucket imports", "bucket undo-import --tenant doc-r 1", "settings set history=read --dry-run",
+	"tenant delete doc-r --now",
+	"tenant create doc-t --max-sample-wait 5m", "tenant show doc-t",
+	"tenant token create doc-t --also team-a", "tenant token list doc-t", "tenant token revoke doc-t MADE", "tenant token create doc-t --also nobody",
+	"bucket take-over --dry-run", "settings set query_cache=false --dry-run",
+	"tenant delete doc-t --now",
+	"tenant create doc-k", "tenant set doc-k --series-retention DIR/keep.yaml --dry-run", "tenant set doc-k --series-retention DIR/keep.yaml",
+	"tenant set doc-k --series-retention DIR/rules.yaml", "tenant show doc-k", "tenant metrics doc-k", "tenant metrics doc-k --unused 30d",
+	"tenant token create doc-k --name sender", "tenant token rotate doc-k sender", "tenant token rotate doc-k nobody",
+	"tenant token list doc-k", "tenant token revoke doc-k MADE --dry-run",
+	"tenant export team-a DIR/export --start now-2h", "rules apply --tenant doc-k DIR/rules.yaml",
+	"rules backfill --tenant doc-k --start now-10m --end now-5m --dry-run", "rules backfill --tenant doc-k",
+	"bucket losses", "bucket withdraw-loss 01ARZ3NDEKTSV4RRFFQ69G5FAV --dry-run", "settings set keep_split_label=true --dry-run",
+	"snapshot save DIR/k.snapshot", "snapshot restore DIR/k.snapshot --keep-tokens --dry-run",
+	"tenant delete doc-k --now",
+	"tenant create doc-n", "tenant token create doc-n --name sender", "tenant token revoke doc-n sender",
+	"tenant export team-a DIR/daily --start now-2h --max-block-duration 24h",
+	"settings set tenant_defaults.rules.query_offset=1m --dry-run",
+	"tenant delete doc-n --now",
 	"version",
 	"cluster status", "cluster members", "cluster verify", "cluster events",
 	"cluster remove nobody", "cluster drain nobody", "cluster undrain nobody",
@@ -41,63 +78,7 @@ var documented = []string{
 	"cluster bogus", "completion ksh",
 }
 
-// documentedSince lists CLI commands by the release that introduced them. They are tested for that
-// release and all later ones, before the commands that all releases have.
-var documentedSince = map[string][]string{
-	"eb409d8": {
-		"health", "health --ready", "cluster blocks", "cluster queries", "cluster forget-founder --dry-run",
-		"tenant create doc-u --if-not-exists --retention 30d", "tenant create doc-u --if-not-exists --retention 30d",
-		"tenant usage", "tenant usage doc-u", "tenant relabel doc-u up",
-		"tenant delete doc-u", "tenant list --deleted", "tenant undelete doc-u --dry-run", "tenant undelete doc-u", "tenant delete doc-u --now",
-		"ring create doc-u --tenants doc-u --if-not-exists", "ring create doc-u --tenants doc-u --if-not-exists", "ring delete doc-u",
-		"token create --role node --ttl 1h --uses 3", "token revoke MADE",
-	},
-	"a312d2c": {
-		"tenant create doc-p --ha --ha-failover 20s --experimental-functions", "tenant show doc-p", "tenant usage doc-p", "tenant delete doc-p --now",
-		"cluster verify --compare 1h",
-	},
-	"373525d": {
-		"tenant create doc-s --shards 2 --bucket-retention 1y", "tenant show doc-s", "tenant ring doc-s", "tenant set doc-s --shards 3",
-		"tenant set doc-s --retention 1d --now", "tenant token create doc-s --access read", "tenant token revoke doc-s MADE", "tenant delete doc-s --now",
-		"cluster accept-loss --dry-run",
-	},
-	"a43bd5b": {
-		"tenant create doc-d --durability fsync", "tenant show doc-d", "tenant set doc-d --durability default",
-		"series delete --tenant team-a kept --dry-run", "series delete --tenant doc-d up", "series deletions --tenant doc-d",
-		"series undelete --tenant doc-d 1", "series forget --tenant doc-d 1", "bucket import --tenant doc-d DIR --dry-run",
-		"tenant delete doc-d --now",
-	},
-	"1fe69a2": {
-		"tenant create doc-r", "rules list", "rules list --tenant doc-r",
-		"rules apply --tenant doc-r DIR/rules.yaml --dry-run", "rules apply --tenant doc-r DIR/rules.yaml", "rules apply --tenant doc-r DIR/tenants.yaml",
-		"rules show --tenant doc-r rules", "rules show --tenant doc-r nosuch", "rules delete --tenant doc-r rules",
-		"bucket imports", "bucket undo-import --tenant doc-r 1", "settings set history=read --dry-run",
-		"tenant delete doc-r --now",
-	},
-	"28e0249": {
-		"tenant create doc-t --max-sample-wait 5m", "tenant show doc-t",
-		"tenant token create doc-t --also team-a", "tenant token list doc-t", "tenant token revoke doc-t MADE", "tenant token create doc-t --also nobody",
-		"bucket take-over --dry-run", "settings set query_cache=false --dry-run",
-		"tenant delete doc-t --now",
-	},
-	"799e947": {
-		"tenant create doc-k", "tenant set doc-k --series-retention DIR/keep.yaml --dry-run", "tenant set doc-k --series-retention DIR/keep.yaml",
-		"tenant set doc-k --series-retention DIR/rules.yaml", "tenant show doc-k", "tenant metrics doc-k", "tenant metrics doc-k --unused 30d",
-		"tenant token create doc-k --name sender", "tenant token rotate doc-k sender", "tenant token rotate doc-k nobody",
-		"tenant token list doc-k", "tenant token revoke doc-k MADE --dry-run",
-		"tenant export team-a DIR/export --start now-2h", "rules apply --tenant doc-k DIR/rules.yaml",
-		"rules backfill --tenant doc-k --start now-10m --end now-5m --dry-run", "rules backfill --tenant doc-k",
-		"bucket losses", "bucket withdraw-loss 01ARZ3NDEKTSV4RRFFQ69G5FAV --dry-run", "settings set keep_split_label=true --dry-run",
-		"snapshot save DIR/k.snapshot", "snapshot restore DIR/k.snapshot --keep-tokens --dry-run",
-		"tenant delete doc-k --now",
-	},
-	"86b2d27": {
-		"tenant create doc-n", "tenant token create doc-n --name sender", "tenant token revoke doc-n sender",
-		"tenant export team-a DIR/daily --start now-2h --max-block-duration 24h",
-		"settings set tenant_defaults.rules.query_offset=1m --dry-run",
-		"tenant delete doc-n --now",
-	},
-}
+const ruleFile = "groups: [{name: upgrade, interval: 5s, rules: [{record: 'kept:count', expr: 'count(kept)'}]}]\n"
 
 // transientFields matches the output fields that are present only if there is something to report.
 var transientFields = regexp.MustCompile(`\.(problems|warnings|next|ready|not_ready_reason|clock_offset_ms|diverged|leaving|repair|move|drain|removal|rotation|open_epochs|closed|local|spoken_version|raft\w*)\b`)
@@ -110,8 +91,8 @@ const (
 
 const hashringsFile = `[{"hashring": "hard", "tenants": ["doc-h"], "endpoints": ["receive-0.receive:10901"]}]`
 
-// runDocumented runs the commands that a release documents and returns their results.
-func runDocumented(ctx context.Context, cli CLI, release, dir string) ([]Answer, error) {
+// runDocumented runs the commands that the last release documents and returns their results.
+func runDocumented(ctx context.Context, cli CLI, dir string) ([]Answer, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
@@ -124,11 +105,7 @@ func runDocumented(ctx context.Context, cli CLI, release, dir string) ([]Answer,
 	}
 	var all []Answer
 	var made struct{ ID string }
-	var lines []string
-	for _, name := range releases[:slices.Index(releases, release)+1] {
-		lines = append(lines, documentedSince[name]...)
-	}
-	for _, line := range append(lines, documented...) {
+	for _, line := range documented {
 		words := strings.Fields(strings.NewReplacer("DIR", dir, "MADE", made.ID).Replace(line))
 		words = append(words, "-o", "json")
 		a, err := cli.ask(ctx, words)

@@ -7,50 +7,31 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 )
 
-// releases lists the released commits, oldest first. Later releases must stay compatible with all
-// of them.
-var releases = []string{"d962c6d", "eb409d8", "a312d2c", "373525d", "a43bd5b", "1fe69a2", "28e0249", "799e947", "86b2d27"}
+// lastRelease is the commit of the only release beside which this one runs.
+const lastRelease = "86b2d27"
 
-// ErrNoRelease means that this clone does not have the released commits.
-var ErrNoRelease = errors.New("this clone does not have the commits " + strings.Join(releases, ", ") + ": `git fetch --unshallow`, or name a released binary in MUSTER_RELEASED")
+// ErrNoRelease means that this clone does not have the last release's commit.
+var ErrNoRelease = errors.New("this clone does not have the commit " + lastRelease + ": `git fetch --unshallow`, or name a released binary in MUSTER_RELEASED")
 
 // Release is a released binary.
 type Release struct{ Name, Binary string }
 
-// Released builds each release's binary under dir, from the Git history at repo. If MUSTER_RELEASED
-// is set, it returns only the binary at that path.
-func Released(ctx context.Context, repo, dir string) ([]Release, error) {
-	return buildReleases(ctx, repo, dir, releases)
-}
-
-// LastRelease is like Released, for the newest release only.
+// LastRelease builds the last release's binary under dir, from the Git history at repo. If MUSTER_RELEASED is set, it
+// returns the binary at that path.
 func LastRelease(ctx context.Context, repo, dir string) (Release, error) {
-	built, err := buildReleases(ctx, repo, dir, releases[len(releases)-1:])
-	if err != nil {
-		return Release{}, err
-	}
-	return built[0], nil
-}
-
-func buildReleases(ctx context.Context, repo, dir string, names []string) ([]Release, error) {
 	if b := os.Getenv("MUSTER_RELEASED"); b != "" {
-		return []Release{{Name: filepath.Base(b), Binary: b}}, nil
+		return Release{Name: filepath.Base(b), Binary: b}, nil
 	}
-	all := make([]Release, 0, len(names))
-	for _, name := range names {
-		if exec.CommandContext(ctx, "git", "-C", repo, "cat-file", "-e", name+"^{tree}").Run() != nil {
-			return nil, ErrNoRelease
-		}
-		binary, err := build(ctx, repo, dir, name)
-		if err != nil {
-			return nil, fmt.Errorf("build %s: %w", name, err)
-		}
-		all = append(all, Release{name, binary})
+	if exec.CommandContext(ctx, "git", "-C", repo, "cat-file", "-e", lastRelease+"^{tree}").Run() != nil {
+		return Release{}, ErrNoRelease
 	}
-	return all, nil
+	binary, err := build(ctx, repo, dir, lastRelease)
+	if err != nil {
+		return Release{}, fmt.Errorf("build %s: %w", lastRelease, err)
+	}
+	return Release{lastRelease, binary}, nil
 }
 
 // build builds a release's binary. It uses the same flags as `make build`, so that packages that

@@ -1,15 +1,11 @@
-// Package rollout upgrades a cluster node by node from a release to the current build, while
+// Package rollout upgrades a cluster node by node from the last release to the current build, while
 // samples are written, and checks that nothing that users rely on has changed.
 //
-//	release.go     builds the released binaries from the Git history
+//	release.go     builds the last release from the Git history
 //	inventory.go   creates objects and samples of every kind, and records how commands show them
 //	documented.go  runs commands from the release's documentation
 //	answers.go     runs commands and compares their output
 //	upgrade.go     upgrades the cluster and checks it
-//	shards.go      changes the shards of upgraded tenants
-//	deletion.go    deletes series during and after the upgrade
-//	rules.go       applies rules during and after the upgrade
-//	removal.go     upgrades a cluster while a node is being removed
 //	archive.go     saves a release's data directory for the tests of later releases
 //	clusters.go    saves a release's killed cluster with its bucket
 package rollout
@@ -42,10 +38,6 @@ type upgrade struct {
 	version   int // cluster version before the upgrade
 }
 
-// copyingVersion is the cluster version from which a removed node's samples are copied rather than
-// adopted, and new clusters have automatic shards.
-const copyingVersion = 5
-
 // Run starts a cluster of the release, upgrades it to r.Binary, and checks it. Failed checks are
 // recorded in r; an error means that the test could not be completed.
 func (c Upgrade) Run(ctx context.Context, r *testbed.Run) error {
@@ -56,7 +48,7 @@ func (c Upgrade) Run(ctx context.Context, r *testbed.Run) error {
 	}
 	defer r.Stop()
 	u.Say("running the documented commands before the upgrade")
-	answers, err := runDocumented(ctx, cliOf(c.Release.Binary, u.Fleet.Nodes[0]), c.Release.Name, filepath.Join(r.Dir, "session"))
+	answers, err := runDocumented(ctx, cliOf(c.Release.Binary, u.Fleet.Nodes[0]), filepath.Join(r.Dir, "session"))
 	if err != nil {
 		return err
 	}
@@ -124,8 +116,10 @@ func (u *upgrade) fill(ctx context.Context) error {
 	if u.inventory, err = createObjects(ctx, first, u.Dir, nodes[u.Nodes-1].Name+","+leaver.Name); err != nil {
 		return err
 	}
-	if err := spreadTenants(ctx, first, u.version); err != nil {
-		return err
+	for _, id := range writtenTenants { // each node's upgrade or removal must affect them
+		if _, err := first.CLI(ctx, "tenant", "set", id, "--shards", "all"); err != nil {
+			return err
+		}
 	}
 	if err := u.Fleet.Settle(ctx); err != nil {
 		return err
@@ -140,9 +134,6 @@ func (u *upgrade) fill(ctx context.Context) error {
 	u.Say("removing %s", leaver.Name)
 	if _, err := first.CLI(ctx, "cluster", "remove", leaver.Name); err != nil {
 		return err
-	}
-	if adopted, err := filepath.Glob(filepath.Join(u.Dir, "n*", "adopted", "*", "solo.*", "*", "meta.json")); err != nil || len(adopted) == 0 && u.version < copyingVersion {
-		return fmt.Errorf("no node has taken over the blocks of %s: %w", leaver.Name, err)
 	}
 	if err := u.Fleet.Remove(leaver); err != nil {
 		return err
@@ -182,9 +173,10 @@ func (u *upgrade) replaceAll(ctx context.Context) error {
 			return fmt.Errorf("upgrade %s: %w", n.Name, err)
 		}
 		u.Say("upgraded %s (%d of %d)", n.Name, i+1, u.Nodes)
-		if i+1 < u.Nodes {
-			u.checkDeletionRefused(ctx, n)
-			u.checkRulesRefused(ctx, n)
+		if i == 0 {
+			if err := u.rollBack(ctx, n); err != nil {
+				return fmt.Errorf("roll %s back: %w", n.Name, err)
+			}
 		}
 	}
 	stop()
@@ -200,7 +192,26 @@ func (u *upgrade) replace(ctx context.Context, n *fleet.Node) error {
 		}
 	}
 	n.Stop()
-	n.SetBinary(u.Binary)
+	return u.start(ctx, n, u.Binary)
+}
+
+// rollBack kills an upgraded node, runs the release on it, and upgrades it again.
+func (u *upgrade) rollBack(ctx context.Context, n *fleet.Node) error {
+	u.load.SetTargets(load.TargetsOf(u.Fleet.Others(n)))
+	n.Kill()
+	if err := u.start(ctx, n, u.Release.Binary); err != nil {
+		return err
+	}
+	u.Say("rolled %s back", n.Name)
+	for _, finding := range cliOf(u.Binary, n).Changed(ctx, u.inventory.Answers) {
+		u.Found("after the rollback of %s: %s", n.Name, finding)
+	}
+	return u.replace(ctx, n)
+}
+
+// start starts a stopped node with a binary, and sends it writes once it is ready.
+func (u *upgrade) start(ctx context.Context, n *fleet.Node, binary string) error {
+	n.SetBinary(binary)
 	if err := n.Start(ctx); err != nil {
 		return err
 	}
@@ -276,7 +287,7 @@ func (u *upgrade) compare(ctx context.Context, before []Answer, version int) err
 	}
 	for name, binary := range map[string]string{"the new binary": u.Binary, u.Release.Name + "'s binary": u.Release.Binary} {
 		u.Say("running the documented commands with %s", name)
-		now, err := runDocumented(ctx, cliOf(binary, u.Fleet.Nodes[0]), u.Release.Name, filepath.Join(u.Dir, "session"))
+		now, err := runDocumented(ctx, cliOf(binary, u.Fleet.Nodes[0]), filepath.Join(u.Dir, "session"))
 		if err != nil {
 			return err
 		}
@@ -302,9 +313,7 @@ func versionOf(ctx context.Context, f *fleet.Fleet) (version int, err error) {
 	return version, err
 }
 
-// awaitNewVersion waits until the upgraded cluster has reached the newest cluster version, and has
-// copied the blocks that the old release took over from a removed node. It then changes the shards
-// of two tenants, and repeats all checks.
+// awaitNewVersion waits until the upgraded cluster has reached the newest cluster version, and repeats all checks.
 func (u *upgrade) awaitNewVersion(ctx context.Context, now int) (int, error) {
 	f, err := fleet.Start(ctx, fleet.Config{Binary: u.Binary, Dir: filepath.Join(u.Dir, "newest"), Nodes: 1, Factor: 1})
 	if err != nil {
@@ -326,29 +335,7 @@ func (u *upgrade) awaitNewVersion(ctx context.Context, now int) (int, error) {
 			return now, err
 		}
 	}
-	err = fleet.Await(waiting, time.Second, func() error {
-		u.unchanged(ctx, fmt.Sprintf("at cluster version %d", newest))
-		if kept := adoptedBlocks(u.Dir); len(kept) > 0 {
-			return fmt.Errorf("%d blocks of removed nodes have not been deleted, such as %s", len(kept), kept[0])
-		}
-		return nil
-	})
-	if err != nil {
-		return now, err
-	}
-	u.unchanged(ctx, "after the copying of the adopted blocks")
-	if err := u.checkShards(ctx); err != nil {
-		return now, err
-	}
-	if err := u.changeShards(ctx); err != nil {
-		return now, err
-	}
-	if err := u.checkDeletion(ctx); err != nil {
-		return now, err
-	}
-	if err := u.checkRules(ctx); err != nil {
-		return now, err
-	}
+	u.unchanged(ctx, fmt.Sprintf("at cluster version %d", newest))
 	u.agree(ctx)
 	return now, u.CountBack(ctx, u.load)
 }

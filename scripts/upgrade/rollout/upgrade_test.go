@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"testing"
 
 	"go.uber.org/goleak"
@@ -24,9 +23,7 @@ func TestMain(m *testing.M) {
 		goleak.IgnoreAnyFunction("github.com/muster-metrics/muster/cmd/muster/fleet.Spawn"))
 }
 
-// TestAReleaseIsUpgradedUnderLoad runs `make upgrade` on three nodes for the newest release, and in make test-long
-// also for the oldest, without waiting a minute for the cluster version to rise. The upgrade during a removal may need
-// that wait, so it runs only for the newest release.
+// TestAReleaseIsUpgradedUnderLoad runs `make upgrade` on three nodes, without waiting a minute for the cluster version to rise.
 func TestAReleaseIsUpgradedUnderLoad(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
@@ -40,13 +37,9 @@ func TestAReleaseIsUpgradedUnderLoad(t *testing.T) {
 			_ = os.RemoveAll(dir)
 		}
 	})
-	names := []string{releases[len(releases)-1]}
-	if testkit.Full {
-		names = slices.Insert(names, 0, releases[0])
-	}
-	built, err := buildReleases(t.Context(), filepath.Join("..", "..", ".."), dir, names)
+	release, err := LastRelease(t.Context(), filepath.Join("..", "..", ".."), dir)
 	if errors.Is(err, ErrNoRelease) {
-		testkit.Missing(t, "the releases: "+err.Error())
+		testkit.Missing(t, "the last release: "+err.Error())
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -55,27 +48,13 @@ func TestAReleaseIsUpgradedUnderLoad(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, release := range built {
-		t.Run(release.Name, func(t *testing.T) {
-			r := &testbed.Run{Binary: binary, Dir: filepath.Join(dir, release.Name), Nodes: 3, Say: t.Logf, Out: t.Output()}
-			if err := (Upgrade{Release: release}).Run(t.Context(), r); err != nil {
-				t.Fatalf("%v; logs are in %s", err, dir)
-			}
-			for _, finding := range r.Findings() {
-				t.Error(finding)
-			}
-		})
+	r := &testbed.Run{Binary: binary, Dir: filepath.Join(dir, release.Name), Nodes: 3, Say: t.Logf, Out: t.Output()}
+	if err := (Upgrade{Release: release}).Run(t.Context(), r); err != nil {
+		t.Fatalf("%v; logs are in %s", err, dir)
 	}
-	release := built[len(built)-1]
-	t.Run(release.Name+" during a removal", func(t *testing.T) {
-		r := &testbed.Run{Binary: binary, Dir: filepath.Join(dir, release.Name+"-removal"), Say: t.Logf, Out: t.Output()}
-		if err := UpgradeDuringRemoval(t.Context(), r, release); err != nil {
-			t.Fatalf("%v; logs are in %s", err, dir)
-		}
-		for _, finding := range r.Findings() {
-			t.Error(finding)
-		}
-	})
+	for _, finding := range r.Findings() {
+		t.Error(finding)
+	}
 }
 
 // A shallow clone yields ErrNoRelease, which explains how to fetch the history.
@@ -85,7 +64,7 @@ func TestWithoutHistoryNothingIsBuilt(t *testing.T) {
 	if out, err := exec.CommandContext(t.Context(), testkit.Program(t, "git"), "init", repo).CombinedOutput(); err != nil {
 		t.Fatalf("git init: %v: %s", err, out)
 	}
-	if _, err := Released(t.Context(), repo, t.TempDir()); !errors.Is(err, ErrNoRelease) {
+	if _, err := LastRelease(t.Context(), repo, t.TempDir()); !errors.Is(err, ErrNoRelease) {
 		t.Errorf("%v, want %v", err, ErrNoRelease)
 	}
 }

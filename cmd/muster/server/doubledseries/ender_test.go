@@ -37,7 +37,6 @@ type fixture struct {
 
 func newFixture(t *testing.T) *fixture {
 	f := &fixture{Cluster: apitest.New(t, time.Now, 1), markers: map[string]int64{}}
-	f.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion})
 	f.node = f.Start("n1", tsdb.Config{})
 	f.key = f.AddTenant("a")
 	f.ender = New(Config{

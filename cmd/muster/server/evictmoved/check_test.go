@@ -30,7 +30,6 @@ type fixture struct {
 
 func newFixture(t *testing.T) *fixture {
 	f := &fixture{t: t, now: time.Now(), Cluster: statetest.New(t, time.Now, nil)}
-	f.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion})
 	f.key = tsdb.Key{Tenant: "a", Incarnation: f.PutTenant("a")}
 	f.Join("n2")
 	f.evictor = New(Config{

@@ -45,11 +45,8 @@ func NewShards(store [16]byte, heads Heads) *Shards { return &Shards{store: stor
 // that were switched to automatic shards. All members list the same switched tenants. If no tenant has
 // grown lately, it also returns one whose load is uneven, for example because nodes have joined.
 func (s *Shards) Needed(st *state.State, now time.Time) (needed []*clusterpb.ShardCount) {
-	if !st.Supports(state.Shards) {
-		return nil
-	}
 	var large []*clusterpb.Tenant
-	mayEven := st.Supports(state.DeferredShards) // not during the upgrade from a release without EvenShards
+	mayEven := true
 	for _, key := range s.heads.Keys() {
 		t := st.Tenant(key.Tenant)
 		if !t.GetShardsFitted() || t.GetIncarnation() != key.Incarnation || s.heads.Series(key) <= ring.SeriesPerShard {

@@ -27,10 +27,10 @@ func TestUnevenTenantsGetAllSlotsOneAtATime(t *testing.T) {
 	now := time.Now()
 	c, store := statetest.From(t, func() time.Time { return now }, state.EmptyState()), statetest.StoreID("n1")
 	c.Apply(&clusterpb.InitCluster{
-		Name: "test", Id: strings.Repeat("0a", 16), StoreId: store[:], ReplicationFactor: 1, Slots: 16,
+		ClusterVersion: state.NewestVersion,
+		Name:           "test", Id: strings.Repeat("0a", 16), StoreId: store[:], ReplicationFactor: 1, Slots: 16,
 		Member: &clusterpb.Member{Name: "n1", Address: "127.0.0.1:1", KeyHash: []byte(strings.Repeat("k", 32))},
 	})
-	c.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion})
 	var heads fullShards
 	for id := 'a'; len(heads) < 2; id++ {
 		if id := string(id); ring.ShardsOf(id, 8, 16).First == 0 {

@@ -99,10 +99,7 @@ func (d *Dropper) round(ctx context.Context) error {
 	if overLimit == 0 && (onDisk == 0 || !d.cfg.HasBucket) {
 		return nil
 	}
-	switch {
-	case !st.Supports(state.DroppedBlocks):
-		return fmt.Errorf("it needs cluster version %d, and the cluster is at version %d: upgrade all nodes", state.DroppedBlocks, st.Version())
-	case d.cfg.DeletionTime().IsZero():
+	if d.cfg.DeletionTime().IsZero() {
 		return errors.New("this node has no leader, or the members' clocks disagree: see `muster cluster status`")
 	}
 	if !d.cfg.HasBucket {

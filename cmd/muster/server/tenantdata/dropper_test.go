@@ -31,9 +31,8 @@ type dropBed struct {
 	executed int
 }
 
-func newDropBed(t *testing.T, version uint32, hasBucket bool) *dropBed {
+func newDropBed(t *testing.T, hasBucket bool) *dropBed {
 	b := &dropBed{Cluster: statetest.New(t, time.Now, nil), t: t, file: filepath.Join(t.TempDir(), "dropped.json")}
-	b.Apply(&clusterpb.RaiseVersion{Version: version})
 	b.Join("n2")
 	b.other = &clusterpb.Health{Report: &clusterpb.Report{Node: "n2", HasBucket: hasBucket}}
 	b.drop = tsdb.Drop{Key: tsdb.Key{Tenant: "a", Incarnation: b.PutTenant("a")}, Before: time.Now().Add(-time.Hour).UnixMilli(), Discards: !hasBucket, Early: hasBucket}
@@ -79,7 +78,7 @@ func (b *dropBed) Execute(d tsdb.Drop) (int, int64, error) {
 }
 
 func TestBlocksAreDeletedOnlyAfterTheDropIsApplied(t *testing.T) {
-	b := newDropBed(t, state.NewestVersion, true)
+	b := newDropBed(t, true)
 	b.noLeader = true
 	require.ErrorContains(t, b.round(t.Context()), "no leader")
 	b.noLeader, b.failure = false, consensus.ErrUnknownOutcome
@@ -94,15 +93,9 @@ func TestBlocksAreDeletedOnlyAfterTheDropIsApplied(t *testing.T) {
 	require.Equal(t, 1, b.executed)
 }
 
-func TestNothingIsDroppedWhileOlderReleasesMayRun(t *testing.T) {
-	b := newDropBed(t, uint32(state.DroppedBlocks)-1, true)
-	require.ErrorContains(t, b.round(t.Context()), "upgrade all nodes")
-	require.Zero(t, b.executed)
-}
-
 func TestANodeWithoutABucketDeletesOnlyIfTheClusterHasNone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newDropBed(t, state.NewestVersion, false)
+		b := newDropBed(t, false)
 		b.other.Report.HasBucket = true
 		require.ErrorContains(t, b.round(t.Context()), "n2 has a bucket")
 		b.other = &clusterpb.Health{Report: &clusterpb.Report{Node: "n2"}, LastContactMs: -1} // a new leader has not heard of n2
@@ -119,7 +112,7 @@ func TestANodeWithoutABucketDeletesOnlyIfTheClusterHasNone(t *testing.T) {
 }
 
 func TestDropsThatARecoveryLostAreCommittedAgain(t *testing.T) {
-	b := newDropBed(t, state.NewestVersion, true)
+	b := newDropBed(t, true)
 	backup := b.State()
 	require.NoError(t, b.round(t.Context()))
 	dropped := b.State().Tenant("a").GetDrops()
@@ -143,7 +136,7 @@ func TestDropsThatARecoveryLostAreCommittedAgain(t *testing.T) {
 
 func TestDropsAreReportedForTenMinutes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newDropBed(t, state.NewestVersion, true)
+		b := newDropBed(t, true)
 		require.NoError(t, b.round(t.Context()))
 		time.Sleep(9 * time.Minute)
 		require.Equal(t, []string{"a"}, b.Recent(1).GetTenants())

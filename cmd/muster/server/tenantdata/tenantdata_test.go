@@ -42,7 +42,6 @@ type fakeCluster struct {
 
 func newCluster(t *testing.T) *fakeCluster {
 	c := &fakeCluster{Cluster: statetest.New(t, time.Now, nil), leader: "n1", barrier: func() error { return nil }}
-	c.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion})
 	return c
 }
 
