@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -62,7 +61,7 @@ func (o options) victoriaMetricsData(ctx context.Context, d aged.Dataset) (strin
 			return err
 		}
 		for _, path := range []string{"/internal/force_flush", "/internal/force_merge"} {
-			if _, err := storage.get(ctx, path, io.Discard); err != nil {
+			if err := trigger(ctx, storage.url+path); err != nil {
 				return err
 			}
 		}

@@ -179,7 +179,7 @@ func (p *peer) startVictoriaMetrics(ctx context.Context, o options, fill func(*s
 		return err
 	}
 	for _, page := range pages { // new series are not searchable until they are flushed
-		if _, err := (&server{url: "http://" + page}).get(ctx, "/internal/force_flush", io.Discard); err != nil {
+		if err := trigger(ctx, "http://"+page+"/internal/force_flush"); err != nil {
 			return err
 		}
 	}

@@ -72,6 +72,11 @@ func sendAll(ctx context.Context, method, url, tenant string, bodies [][]byte) e
 	return nil
 }
 
+// trigger starts an action of VictoriaMetrics.
+func trigger(ctx context.Context, url string) error {
+	return sendAll(ctx, http.MethodPost, url, "", [][]byte{nil})
+}
+
 const textPath = "/api/v1/import/prometheus"
 
 func (w *workbench) send(ctx context.Context, method, path string, bodies [][]byte) (time.Duration, error) {
@@ -245,7 +250,7 @@ func (v *victoriaBench) send(ctx context.Context, path string, bodies [][]byte) 
 		return 0, err
 	}
 	return cpuOf(p.pids[0], func() error {
-		return cmp.Or(sendAll(ctx, http.MethodPost, url+path, "", bodies), sendAll(ctx, http.MethodGet, url+"/internal/force_flush", "", make([][]byte, 1)))
+		return cmp.Or(sendAll(ctx, http.MethodPost, url+path, "", bodies), trigger(ctx, url+"/internal/force_flush"))
 	})
 }
 

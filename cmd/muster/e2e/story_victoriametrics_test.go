@@ -54,17 +54,17 @@ func TestTheMoveFromARealVictoriaMetricsKeepsResetsAndIncreases(t *testing.T) {
 	startProgram(t, b.dir, "victoria-metrics", "-httpListenAddr="+victoria, "-storageDataPath=victoria", "-memory.allowedBytes=200MB")
 	startProgram(t, b.dir, "prometheus", "--config.file="+b.save("empty.yml", "{}"), "--web.listen-address="+reference, "--web.enable-remote-write-receiver")
 	startProgram(t, b.dir, "prometheus-node-exporter", "--web.listen-address="+exporter)
-	get := func(address, path string) {
+	ask := func(method, address, path string) {
 		testkit.Eventually(t, address+" responds", func() error {
-			a, err := fleet.Ask(t.Context(), http.DefaultClient, http.MethodGet, "http://"+address+path, nil, nil)
+			a, err := fleet.Ask(t.Context(), http.DefaultClient, method, "http://"+address+path, nil, nil)
 			if err == nil && a.Status != http.StatusOK {
 				err = fmt.Errorf("status %d", a.Status)
 			}
 			return err
 		})
 	}
-	get(victoria, "/health")
-	get(reference, "/-/ready")
+	ask(http.MethodGet, victoria, "/health")
+	ask(http.MethodGet, reference, "/-/ready")
 
 	guide := readDoc(t, "docs/move-from-victoriametrics.md")
 	b.save("team-a.token", b.newTenantToken("team-a"))
@@ -87,7 +87,7 @@ func TestTheMoveFromARealVictoriaMetricsKeepsResetsAndIncreases(t *testing.T) {
 
 	file := filepath.Join(b.dir, "vm.jsonl.gz")
 	for round := range 2 {
-		get(victoria, "/internal/force_flush")
+		ask(http.MethodPost, victoria, "/internal/force_flush")
 		time.Sleep(2 * time.Second)
 		export := exec.CommandContext(t.Context(), "bash", "-ec", local.Replace(matchIn(t, guide, `(?m)^    (curl .*)`)))
 		export.Dir = b.dir
@@ -96,7 +96,7 @@ func TestTheMoveFromARealVictoriaMetricsKeepsResetsAndIncreases(t *testing.T) {
 		require.Zero(t, code, msg)
 		require.NotContains(t, msg, "warning")
 		t.Logf("import %d:\n%s", round+1, out)
-		get(victoria, "/internal/force_merge")
+		ask(http.MethodPost, victoria, "/internal/force_merge")
 	}
 	requireSameCounters(t, reference, b.nodes[0].cfg.Write, start.Add(-1500*time.Millisecond), end)
 }
