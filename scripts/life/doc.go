@@ -33,7 +33,7 @@
 //   - stop: a node stops.
 //   - kill: one or two nodes are killed.
 //   - blackout: all nodes are killed.
-//   - power: all nodes or one lose power during writes, and each unsynced file is truncated independently.
+//   - power: all nodes or one lose power during writes, and unsynced bytes are lost: all at first, later a random part.
 //   - partition: links fail in one or both directions.
 //   - link: two nodes lose their packets in one or both directions, or the connections that one of them opens.
 //     A token is revoked and conflicting values are sent meanwhile.

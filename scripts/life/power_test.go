@@ -44,14 +44,16 @@ func (c *cluster) watchDisk(n *node) *powercut.Disk {
 }
 
 // cutPower cuts the power of all nodes or, except the first time, of one node. New series got samples in the WAL and
-// the WBL seconds before, and more are being written. Each unsynced file is truncated independently. More new series
-// and another restart follow, because Prometheus may reuse the series references that the WAL has lost.
+// the WBL seconds before, and more are being written. The first cut loses every unsynced byte, and later
+// ones truncate each file independently. More new series and another restart follow, because Prometheus may reuse
+// the series references that the WAL has lost.
 func (x *chaos) cutPower() {
 	x.await("the cluster is healthy", recoveryTimeout, x.checkHealthy)
 	count := len(x.nodes)
 	if x.hadPowerCut && x.oneIn(2) {
 		count = 1
 	}
+	isFirst := !x.hadPowerCut
 	x.hadPowerCut = true
 	nodes, disks := x.some(count), map[*node]*powercut.Disk{}
 	for _, n := range nodes {
@@ -73,7 +75,11 @@ func (x *chaos) cutPower() {
 	x.kill(nodes...)
 	for _, n := range nodes {
 		n.cfg.BootID = cut.String()
-		require.NoError(x.t, disks[n].Cut(n.cfg.DataDir, rand.New(rand.NewPCG(x.random.Uint64(), 0))))
+		lengths := rand.New(rand.NewPCG(x.random.Uint64(), 0))
+		if isFirst {
+			lengths = nil // random lengths rarely lose a sample on all of its replicas
+		}
+		require.NoError(x.t, disks[n].Cut(n.cfg.DataDir, lengths))
 	}
 	x.outage(fmt.Sprintf("%v lose power", nodes), len(nodes) == 1)
 	for _, n := range nodes {
