@@ -5,13 +5,12 @@ import (
 	"strings"
 
 	"github.com/muster-metrics/muster/cluster/health"
-	"github.com/muster-metrics/muster/cluster/state"
 )
 
 const acceptLossCommand = "muster cluster accept-loss"
 
 // addCopies adds alarms for tenants whose samples are under-replicated, unreadable or lost.
-func (o *Status) addCopies(st *state.State, c *health.Coverage) {
+func (o *Status) addCopies(c *health.Coverage) {
 	members := []Step{{When: "shows which nodes are down", Command: "muster cluster members"}}
 	for _, f := range c.Findings {
 		switch {

@@ -14,7 +14,7 @@ func (o *Status) addFindings(in StatusInputs, sure []*clusterpb.Health) {
 	o.addNodes(st, healths)
 	o.addTakenAddresses(healths)
 	o.addOtherBackups(healths)
-	o.addCopies(st, health.CoverageOf(st, healths, now))
+	o.addCopies(health.CoverageOf(st, healths, now))
 	o.addRepairs(health.StoreRepairs(st, healths))
 	o.addStorage(st, healths)
 	o.addZones(st, sure, now)

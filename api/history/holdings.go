@@ -18,7 +18,7 @@ type Holdings interface {
 }
 
 // applyHoldings corrects the assumption that the members have all samples within the retention.
-func (p *Plan) applyHoldings(st *state.State, h Holdings) {
+func (p *Plan) applyHoldings(h Holdings) {
 	if h == nil {
 		return
 	}

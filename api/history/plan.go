@@ -83,7 +83,7 @@ func (c *Client) Plan(st *state.State, t *clusterpb.Tenant, period ring.Period, 
 	}
 	p.again = func() *Plan { return c.Plan(st, t, period, now, oldest) }
 	p.Border = max(st.ExpiredBefore(t, now), p.removed)
-	p.applyHoldings(st, c.holdings)
+	p.applyHoldings(c.holdings)
 	if st.IsNameReused(t) {
 		p.Tenant.NotBefore = max(p.created, 1)
 	}
