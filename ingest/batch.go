@@ -40,6 +40,8 @@ type batch struct {
 	metadata *metadataClaims
 	// sender is set for a remote write 1.0 request that the split label may distribute.
 	sender splitmeta.Sender
+	// partsGrown is the memory in bytes that relabelling has added to the parts of a split batch.
+	partsGrown int64
 }
 
 var batches = sync.Pool{New: func() any { return &wire.Batch{} }}

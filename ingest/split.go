@@ -57,10 +57,9 @@ func (i *Ingester) writeRelabeled(ctx context.Context, home string, by routingVi
 	if err != nil {
 		return nil, err
 	}
-	var grown int64
 	grow := func(int) (int, error) {
-		grown += layoutSlack
-		if grown > i.cfg.MaxDecodedBytes {
+		b.partsGrown += layoutSlack
+		if b.partsGrown > i.cfg.MaxDecodedBytes {
 			return 0, seriesTooLarge(b)
 		}
 		return layoutSlack, i.growBatch(b, layoutSlack)

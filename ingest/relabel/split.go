@@ -142,7 +142,10 @@ func (s *Split) Apply(of func(part int) (wire.Limits, []*relabel.Config)) {
 	var original labels.Labels
 	build := labels.NewBuilder(labels.EmptyLabels())
 	removed := s.options.removed()
-	extra := labels.NewBuilder(s.options.Extra).Del(removed).Labels()
+	extra := s.options.Extra
+	if !extra.IsEmpty() {
+		extra = labels.NewBuilder(extra).Del(removed).Labels()
+	}
 	s.places = make([]place, len(s.batch.Series))
 	for n, series := range s.batch.Series {
 		k := s.partOf[n]
