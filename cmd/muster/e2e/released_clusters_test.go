@@ -126,7 +126,7 @@ func (b *bed) checkTheExport(inventory *rollout.Inventory) {
 	before := samplesInBlocks(b.t, old)
 	require.NotEmpty(b.t, before)
 	for _, dir := range []string{old, fresh} {
-		b.cli(0, append([]string{"tenant", "export", "team-a", dir}, strings.Fields(inventory.ExportFlags)...)...)
+		b.succeed("tenant export team-a " + dir + " " + inventory.ExportFlags) // it fails until the old catalogue is replaced
 	}
 	require.Greater(b.t, len(samplesInBlocks(b.t, fresh)), len(before))
 	require.Equal(b.t, samplesInBlocks(b.t, fresh), samplesInBlocks(b.t, old))
