@@ -22,7 +22,7 @@ type strategy struct {
 	pieceLimit       int           // the most steps of a range query that it evaluates at once, or 0 for all
 }
 
-// outcome has the facts about an attempt that decide what follows it.
+// outcome has the facts about an attempt that decide the next step.
 type outcome struct {
 	err          error
 	completeness completeness  // set if err is nil
@@ -35,7 +35,7 @@ type outcome struct {
 	stepMatters   bool // whether a larger step would have saved much of the memory
 }
 
-// action is what follows an attempt.
+// action is the step that follows an attempt.
 type action int
 
 const (

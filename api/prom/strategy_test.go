@@ -69,7 +69,7 @@ func TestTheStrategyAfterAResponse(t *testing.T) {
 		"also without slow or busy members": {outcome: of(completeness{memberSkipped: true, memberBusy: true}), action: finish},
 		"so is one without a dead member":   {outcome: of(completeness{missing: missing}), action: finish},
 		"a slow member has missing samples": {outcome: of(completeness{memberSkipped: true, memberBusy: true, outdated: true, missing: missing}), to: strategy{awaitsSlow: true}, action: retryNow},
-		"or those of a power cut":           {outcome: of(completeness{memberSkipped: true, powerCuts: map[powerCut]bool{{}: true}}), to: strategy{awaitsSlow: true}, action: retryNow},
+		"or samples of a power cut":         {outcome: of(completeness{memberSkipped: true, powerCuts: map[powerCut]bool{{}: true}}), to: strategy{awaitsSlow: true}, action: retryNow},
 		"or a vote":                         {outcome: of(completeness{memberSkipped: true, disputed: true}), to: strategy{awaitsSlow: true}, action: retryNow},
 		"a busy member gets a pause":        {outcome: of(busy), to: paused(minMemberBackoff), action: retryAfterPause},
 		"also for its vote":                 {outcome: of(completeness{memberBusy: true, undecided: true}), to: paused(minMemberBackoff), action: retryAfterPause},

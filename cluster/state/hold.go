@@ -24,7 +24,7 @@ func (s *clusterFacts) HoldReason() string {
 		"start this release on all members, or return this node to its former release", s.Version(), ServedVersion)
 }
 
-// AwaitedMembers returns the members that must run this release before the hold ends. It leaves out those that a
+// AwaitedMembers returns the members that must run this release before the hold ends. It omits members that a
 // recovery has shut out: they can join again only after the hold, and only with a release that supports its version.
 func (s *State) AwaitedMembers() []*clusterpb.Member {
 	return slices.DeleteFunc(slices.Clone(s.Members()), func(m *clusterpb.Member) bool {
