@@ -34,7 +34,7 @@ const (
 	ChangeDeletion_FORGET        ChangeDeletion_Action = 2
 	ChangeDeletion_NODES_ERASED  ChangeDeletion_Action = 3
 	ChangeDeletion_BUCKET_ERASED ChangeDeletion_Action = 4
-	// Takes BUCKET_ERASED back. Requires cluster version 8.
+	// Takes BUCKET_ERASED back.
 	ChangeDeletion_REOPEN ChangeDeletion_Action = 5
 )
 
@@ -100,8 +100,8 @@ type Command struct {
 	TimeMs int64 `protobuf:"varint,5,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
 	// Digest of the request, to detect reuse of its ID for a different request; 0 disables the check.
 	RequestDigest uint64 `protobuf:"varint,47,opt,name=request_digest,json=requestDigest,proto3" json:"request_digest,omitempty"`
-	// Sorted IDs of tenants that keep their slots although the command changes their shards setting,
-	// until a FitShards command applies it. The leader sets this field. Requires cluster version 6.
+	// Sorted IDs of tenants that keep their slots although the command changes their shards setting, until a FitShards
+	// command applies it. The leader sets this field.
 	DeferredShards []string `protobuf:"bytes,120,rep,name=deferred_shards,json=deferredShards,proto3" json:"deferred_shards,omitempty"`
 	// Types that are valid to be assigned to Change:
 	//
@@ -1095,7 +1095,7 @@ type InitCluster struct {
 	Tokens            []*Token               `protobuf:"bytes,9,rep,name=tokens,proto3" json:"tokens,omitempty"`
 	// Initial cluster version: the newest that the first member supports. 0 means 1.
 	ClusterVersion uint32 `protobuf:"varint,80,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"`
-	// See Cluster.auto_shards. Requires cluster version 5.
+	// See Cluster.auto_shards.
 	AutoShards    bool `protobuf:"varint,81,opt,name=auto_shards,json=autoShards,proto3" json:"auto_shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1351,8 +1351,7 @@ type UpdateMember struct {
 	HttpAddress  *string                `protobuf:"bytes,5,opt,name=http_address,json=httpAddress,proto3,oneof" json:"http_address,omitempty"`
 	WriteAddress *string                `protobuf:"bytes,6,opt,name=write_address,json=writeAddress,proto3,oneof" json:"write_address,omitempty"`
 	StoreAddress *string                `protobuf:"bytes,7,opt,name=store_address,json=storeAddress,proto3,oneof" json:"store_address,omitempty"`
-	// Whether the member's slots are reassigned because it has been unresponsive too long. Set by the
-	// leader. Requires cluster version 4.
+	// Whether the member's slots are reassigned because it has been unresponsive too long. Set by the leader.
 	Away          *bool `protobuf:"varint,8,opt,name=away,proto3,oneof" json:"away,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2795,9 +2794,9 @@ type PutTenant struct {
 	// A write for an unknown tenant triggered the command. It is refused if the tenant has a
 	// tombstone, the tenant limit is reached or automatic creation is disabled.
 	Automatic bool `protobuf:"varint,4,opt,name=automatic,proto3" json:"automatic,omitempty"`
-	// Applies a shorter retention without the deletion delay. Requires cluster version 5.
+	// Applies a shorter retention without the deletion delay.
 	Now bool `protobuf:"varint,5,opt,name=now,proto3" json:"now,omitempty"`
-	// Undeletes the tenant first, and is refused if that is impossible. Requires cluster version 8.
+	// Undeletes the tenant first, and is refused if that is impossible.
 	Undelete      bool `protobuf:"varint,160,opt,name=undelete,proto3" json:"undelete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2882,7 +2881,7 @@ type DeleteTenant struct {
 	Now bool `protobuf:"varint,20,opt,name=now,proto3" json:"now,omitempty"`
 	// See Purge.replicas.
 	Replicas []string `protobuf:"bytes,21,rep,name=replicas,proto3" json:"replicas,omitempty"`
-	// See Tombstone.pruned. Requires cluster version 8.
+	// See Tombstone.pruned.
 	Pruned        bool `protobuf:"varint,160,opt,name=pruned,proto3" json:"pruned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3231,7 +3230,7 @@ func (x *RevokeTenantToken) GetId() string {
 type PutSettings struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Settings *Settings              `protobuf:"bytes,1,opt,name=settings,proto3" json:"settings,omitempty"`
-	// Applies a shorter default retention without the deletion delay. Requires cluster version 5.
+	// Applies a shorter default retention without the deletion delay.
 	Now           bool `protobuf:"varint,2,opt,name=now,proto3" json:"now,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3559,9 +3558,9 @@ type RestoredTenant struct {
 	// Version of the live tenant; 0 if it does not exist.
 	Version uint64 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
 	Delete  bool   `protobuf:"varint,6,opt,name=delete,proto3" json:"delete,omitempty"`
-	// Absent if the tenant's rules are unchanged. Requires cluster version 7.
+	// Absent if the tenant's rules are unchanged.
 	Rules *PutRules `protobuf:"bytes,7,opt,name=rules,proto3" json:"rules,omitempty"`
-	// See DeleteTenant.pruned and PutTenant.undelete. Both require cluster version 8.
+	// See DeleteTenant.pruned and PutTenant.undelete.
 	Pruned        bool `protobuf:"varint,160,opt,name=pruned,proto3" json:"pruned,omitempty"`
 	Undelete      bool `protobuf:"varint,161,opt,name=undelete,proto3" json:"undelete,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3822,8 +3821,8 @@ func (x *RefoundCluster) GetKnownMs() int64 {
 	return 0
 }
 
-// ReportFormerState describes the control state that a node had before it rejoined a recovered cluster.
-// A large report consists of several commands, and may be repeated. Requires cluster version 6.
+// ReportFormerState describes the control state that a node had before it rejoined a recovered cluster. A large report
+// consists of several commands, and may be repeated.
 type ReportFormerState struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// LostHistory.before of the recovery.
@@ -4085,8 +4084,8 @@ func (x *RaiseVersion) GetTrustedNetworks() []string {
 	return nil
 }
 
-// ChooseSenders creates sender groups, changes their preferred senders and keeps them from
-// expiring. Outdated choices are skipped. Requires cluster version 4.
+// ChooseSenders creates sender groups, changes their preferred senders and keeps them from expiring. Outdated choices
+// are skipped.
 type ChooseSenders struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Choices       []*SenderChoice        `protobuf:"bytes,1,rep,name=choices,proto3" json:"choices,omitempty"`
@@ -4141,7 +4140,7 @@ type SenderChoice struct {
 	// The preferred sender that the node saw. If empty, an existing group keeps its preferred sender.
 	Previous string       `protobuf:"bytes,5,opt,name=previous,proto3" json:"previous,omitempty"`
 	Reason   ChoiceReason `protobuf:"varint,6,opt,name=reason,proto3,enum=muster.cluster.v1.ChoiceReason" json:"reason,omitempty"`
-	// Raises the group's filled_until_ms. Requires cluster version 5.
+	// Raises the group's filled_until_ms.
 	FilledUntilMs int64 `protobuf:"varint,7,opt,name=filled_until_ms,json=filledUntilMs,proto3" json:"filled_until_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4286,9 +4285,9 @@ func (x *AcceptLate) GetForMs() int64 {
 type AcceptLoss struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Losses []*AcceptedLoss        `protobuf:"bytes,1,rep,name=losses,proto3" json:"losses,omitempty"`
-	// Sets Cluster.accepted_blocks_ms, unless it is 0. Requires cluster version 8.
+	// Sets Cluster.accepted_blocks_ms, unless it is 0.
 	BlocksMs int64 `protobuf:"varint,2,opt,name=blocks_ms,json=blocksMs,proto3" json:"blocks_ms,omitempty"`
-	// Adds to Cluster.withdrawn_losses. This field and the next two require cluster version 9.
+	// Adds to Cluster.withdrawn_losses.
 	Withdraw []*WithdrawnLoss `protobuf:"bytes,3,rep,name=withdraw,proto3" json:"withdraw,omitempty"`
 	// Both remove from Cluster.withdrawn_losses: at an operator's request, and because the losses have ended.
 	Reinstate     []*WithdrawnLoss `protobuf:"bytes,4,rep,name=reinstate,proto3" json:"reinstate,omitempty"`
@@ -4362,7 +4361,7 @@ func (x *AcceptLoss) GetEnded() []*WithdrawnLoss {
 	return nil
 }
 
-// ClaimBucket replaces the cluster's claim, unless that differs from the former claim. Requires cluster version 8.
+// ClaimBucket replaces the cluster's claim, unless that differs from the former claim.
 type ClaimBucket struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Former        *BucketClaim           `protobuf:"bytes,1,opt,name=former,proto3" json:"former,omitempty"`
@@ -4415,8 +4414,7 @@ func (x *ClaimBucket) GetNext() *BucketClaim {
 	return nil
 }
 
-// FitShards sets the number of shards of tenants with automatic or deferred shards. Requires cluster
-// version 5.
+// FitShards sets the number of shards of tenants with automatic or deferred shards.
 type FitShards struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tenants       []*ShardCount          `protobuf:"bytes,1,rep,name=tenants,proto3" json:"tenants,omitempty"`
@@ -4461,8 +4459,7 @@ func (x *FitShards) GetTenants() []*ShardCount {
 	return nil
 }
 
-// ConfirmFsync records that all members use the tenants' durability settings of a revision. Requires
-// cluster version 6.
+// ConfirmFsync records that all members use the tenants' durability settings of a revision.
 type ConfirmFsync struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Through       uint64                 `protobuf:"varint,1,opt,name=through,proto3" json:"through,omitempty"`
@@ -4507,7 +4504,7 @@ func (x *ConfirmFsync) GetThrough() uint64 {
 	return 0
 }
 
-// DeleteSeries adds a SeriesDeletion, whose ID is the command's revision. Requires cluster version 6.
+// DeleteSeries adds a SeriesDeletion, whose ID is the command's revision.
 type DeleteSeries struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Tenant    string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
@@ -4586,7 +4583,7 @@ func (x *DeleteSeries) GetNow() bool {
 	return false
 }
 
-// ChangeDeletion changes or removes a SeriesDeletion. Requires cluster version 6.
+// ChangeDeletion changes or removes a SeriesDeletion.
 type ChangeDeletion struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tenant        string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
@@ -4647,7 +4644,7 @@ func (x *ChangeDeletion) GetAction() ChangeDeletion_Action {
 	return ChangeDeletion_NONE
 }
 
-// RecordUploads records which samples are in the bucket, and which never will be. Requires cluster version 6.
+// RecordUploads records which samples are in the bucket, and which never will be.
 type RecordUploads struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Omitted if the progress is unknown.
@@ -4762,8 +4759,7 @@ func (x *TenantBucketLosses) GetLosses() []*BucketLoss {
 	return nil
 }
 
-// DropBlocks announces that a node is about to delete blocks for disk space. Requires cluster
-// version 6.
+// DropBlocks announces that a node is about to delete blocks for disk space.
 type DropBlocks struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tenants       []*TenantDrops         `protobuf:"bytes,1,rep,name=tenants,proto3" json:"tenants,omitempty"`
@@ -4931,7 +4927,7 @@ func (x *ShardCount) GetShards() uint32 {
 	return 0
 }
 
-// AssignTargets adds copy targets to closed epochs of a ring. Requires cluster version 5.
+// AssignTargets adds copy targets to closed epochs of a ring.
 type AssignTargets struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ring          uint64                 `protobuf:"varint,1,opt,name=ring,proto3" json:"ring,omitempty"`
@@ -5045,8 +5041,7 @@ func (x *Assignment) GetStores() []uint32 {
 	return nil
 }
 
-// PutRules changes a tenant's rule files atomically. Command.expected_version refers to
-// Tenant.rules_version. Requires cluster version 7.
+// PutRules changes a tenant's rule files atomically. Command.expected_version refers to Tenant.rules_version.
 type PutRules struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Tenant string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
@@ -5127,7 +5122,7 @@ func (x *PutRules) GetPrune() bool {
 	return false
 }
 
-// SetEvaluators replaces Cluster.evaluators. Requires cluster version 7.
+// SetEvaluators replaces Cluster.evaluators.
 type SetEvaluators struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Nodes         []string               `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
@@ -5172,8 +5167,8 @@ func (x *SetEvaluators) GetNodes() []string {
 	return nil
 }
 
-// RecordImport adds the event of an import, whose number is the command's revision, or of its undo. The
-// import's records are in the bucket. Requires cluster version 7.
+// RecordImport adds the event of an import, whose number is the command's revision, or of its undo. The import's
+// records are in the bucket.
 type RecordImport struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Tenant      string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`

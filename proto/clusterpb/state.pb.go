@@ -88,7 +88,7 @@ const (
 	// The replicas or quorums do not match the ring's configuration. Move.nodes lists any nodes that
 	// are away.
 	MoveCause_MOVE_REPAIR MoveCause = 4
-	// Nodes that were away regain slots. Requires cluster version 4.
+	// Nodes that were away regain slots.
 	MoveCause_MOVE_RETURN MoveCause = 5
 )
 
@@ -342,7 +342,7 @@ const (
 	TokenAccess_ACCESS_READ_WRITE TokenAccess = 0
 	TokenAccess_ACCESS_READ       TokenAccess = 1
 	TokenAccess_ACCESS_WRITE      TokenAccess = 2
-	// Reading, and changing the tenant's rules. Requires cluster version 7.
+	// Reading, and changing the tenant's rules.
 	TokenAccess_ACCESS_RULES TokenAccess = 3
 )
 
@@ -948,8 +948,7 @@ type Store struct {
 	// Revision at which the cluster was recreated without this store's node, which may still return;
 	// 0 if the store is not awaited.
 	Awaited uint64 `protobuf:"varint,35,opt,name=awaited,proto3" json:"awaited,omitempty"`
-	// The node was removed with --bucket-is-enough, so its replicas are not copied. Requires
-	// cluster version 5.
+	// The node was removed with --bucket-is-enough, so its replicas are not copied.
 	BucketIsEnough bool `protobuf:"varint,36,opt,name=bucket_is_enough,json=bucketIsEnough,proto3" json:"bucket_is_enough,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -1508,9 +1507,9 @@ type Epoch struct {
 	// Revision at which the epoch was closed; 0 if it is still open.
 	Closed   uint64 `protobuf:"varint,8,opt,name=closed,proto3" json:"closed,omitempty"`
 	ClosedMs int64  `protobuf:"varint,9,opt,name=closed_ms,json=closedMs,proto3" json:"closed_ms,omitempty"`
-	// Copy targets. Requires cluster version 5.
+	// Copy targets.
 	Targets []*Target `protobuf:"bytes,10,rep,name=targets,proto3" json:"targets,omitempty"`
-	// Stores that may have been replicas under changes that a recovery lost. Requires cluster version 6.
+	// Stores that may have been replicas under changes that a recovery lost.
 	Others        []uint32 `protobuf:"varint,11,rep,packed,name=others,proto3" json:"others,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1697,33 +1696,31 @@ type Tenant struct {
 	CreatedBy string `protobuf:"bytes,48,opt,name=created_by,json=createdBy,proto3" json:"created_by,omitempty"`
 	// Past routes closed before this time were dropped, although the tenant has unlimited retention.
 	ForgottenMs int64 `protobuf:"varint,72,opt,name=forgotten_ms,json=forgottenMs,proto3" json:"forgotten_ms,omitempty"`
-	// Nodes may have deleted the samples before this time under an earlier, shorter retention; 0 if
-	// it was never raised. Requires cluster version 5.
+	// Nodes may have deleted the samples before this time under an earlier, shorter retention; 0 if it was never raised.
 	ExpiredBeforeMs int64 `protobuf:"varint,90,opt,name=expired_before_ms,json=expiredBeforeMs,proto3" json:"expired_before_ms,omitempty"`
-	// A deleted tenant had the same ID. Requires cluster version 5.
+	// A deleted tenant had the same ID.
 	NameReused bool `protobuf:"varint,91,opt,name=name_reused,json=nameReused,proto3" json:"name_reused,omitempty"`
-	// The tenant has automatic shards, and their number has been fitted to its series, so it can
-	// only grow. Requires cluster version 5.
+	// The tenant has automatic shards, and their number has been fitted to its series, so it can only grow.
 	ShardsFitted bool `protobuf:"varint,92,opt,name=shards_fitted,json=shardsFitted,proto3" json:"shards_fitted,omitempty"`
-	// Omitted unless a node has dropped blocks for disk space. Requires cluster version 6.
+	// Omitted unless a node has dropped blocks for disk space.
 	Drops *Drops `protobuf:"bytes,100,opt,name=drops,proto3" json:"drops,omitempty"`
-	// Omitted unless the tenant's durability is fsync. Requires cluster version 6.
+	// Omitted unless the tenant's durability is fsync.
 	Fsync *Fsync `protobuf:"bytes,101,opt,name=fsync,proto3" json:"fsync,omitempty"`
-	// Groups of identical senders, sorted by name. Requires cluster version 4.
+	// Groups of identical senders, sorted by name.
 	SenderGroups          []*SenderGroup   `protobuf:"bytes,73,rep,name=sender_groups,json=senderGroups,proto3" json:"sender_groups,omitempty"`
 	FormerRetention       *FormerRetention `protobuf:"bytes,74,opt,name=former_retention,json=formerRetention,proto3" json:"former_retention,omitempty"`
 	FormerBucketRetention *FormerRetention `protobuf:"bytes,80,opt,name=former_bucket_retention,json=formerBucketRetention,proto3" json:"former_bucket_retention,omitempty"`
-	// The periods in which the tenant had wider windows than the defaults. Requires cluster version 6.
+	// The periods in which the tenant had wider windows than the defaults.
 	Windows []*WindowPeriod `protobuf:"bytes,120,rep,name=windows,proto3" json:"windows,omitempty"`
-	// Sorted and disjoint. Requires cluster version 6.
+	// Sorted and disjoint.
 	BucketLosses []*BucketLoss `protobuf:"bytes,121,rep,name=bucket_losses,json=bucketLosses,proto3" json:"bucket_losses,omitempty"`
-	// Omitted until series are deleted. Requires cluster version 6.
+	// Omitted until series are deleted.
 	Deletions *SeriesDeletions `protobuf:"bytes,122,opt,name=deletions,proto3" json:"deletions,omitempty"`
-	// Revision at which a rule file was last changed or deleted; 0 if never. Requires cluster version 7.
+	// Revision at which a rule file was last changed or deleted; 0 if never.
 	RulesVersion uint64 `protobuf:"varint,130,opt,name=rules_version,json=rulesVersion,proto3" json:"rules_version,omitempty"`
-	// Omitted unless a shorter series_retention can still be undone. Requires cluster version 9.
+	// Omitted unless a shorter series_retention can still be undone.
 	SeriesRetentionChange *SeriesRetentionChange `protobuf:"bytes,131,opt,name=series_retention_change,json=seriesRetentionChange,proto3" json:"series_retention_change,omitempty"`
-	// Revision at which an operator last changed series_retention; 0 if never. Requires cluster version 9.
+	// Revision at which an operator last changed series_retention; 0 if never.
 	SeriesRetentionVersion uint64 `protobuf:"varint,132,opt,name=series_retention_version,json=seriesRetentionVersion,proto3" json:"series_retention_version,omitempty"`
 	unknownFields          protoimpl.UnknownFields
 	sizeCache              protoimpl.SizeCache
@@ -2135,7 +2132,7 @@ type SeriesDeletions struct {
 	Revision uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
 	// The highest revision of a change to the records that a node has reported after a cluster recovery.
 	Reported uint64 `protobuf:"varint,3,opt,name=reported,proto3" json:"reported,omitempty"`
-	// If revision is the ID of a step of series_retention, the revision of the last other change. Requires cluster version 9.
+	// If revision is the ID of a step of series_retention, the revision of the last other change.
 	StepsAfter    uint64 `protobuf:"varint,4,opt,name=steps_after,json=stepsAfter,proto3" json:"steps_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2218,7 +2215,7 @@ type SeriesDeletion struct {
 	// When the samples were found to be erased on all members and in the bucket; 0 until then.
 	NodesErasedMs  int64 `protobuf:"varint,9,opt,name=nodes_erased_ms,json=nodesErasedMs,proto3" json:"nodes_erased_ms,omitempty"`
 	BucketErasedMs int64 `protobuf:"varint,10,opt,name=bucket_erased_ms,json=bucketErasedMs,proto3" json:"bucket_erased_ms,omitempty"`
-	// The keep of the SeriesRetentionRule whose step this record is; 0 for an operator's deletion. Requires cluster version 9.
+	// The keep of the SeriesRetentionRule whose step this record is; 0 for an operator's deletion.
 	KeepMs        int64 `protobuf:"varint,11,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2691,8 +2688,7 @@ func (x *Drops) GetEarlyMs() int64 {
 	return 0
 }
 
-// FormerRetention stays in force for a while after a retention is shortened, so that the change can
-// be undone. Requires cluster version 5.
+// FormerRetention stays in force for a while after a retention is shortened, so that the change can be undone.
 type FormerRetention struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// 0 means unlimited retention.
@@ -2761,8 +2757,7 @@ type SenderGroup struct {
 	Previous string `protobuf:"bytes,5,opt,name=previous,proto3" json:"previous,omitempty"`
 	// When a node last reported the group as active. Nodes report this every few hours.
 	SeenMs int64 `protobuf:"varint,6,opt,name=seen_ms,json=seenMs,proto3" json:"seen_ms,omitempty"`
-	// No standby sample at or after this time has been stored; 0 if none was ever stored. Requires
-	// cluster version 5.
+	// No standby sample at or after this time has been stored; 0 if none was ever stored.
 	FilledUntilMs int64 `protobuf:"varint,7,opt,name=filled_until_ms,json=filledUntilMs,proto3" json:"filled_until_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2857,20 +2852,18 @@ type TenantSpec struct {
 	Relabel         *RelabelRules    `protobuf:"bytes,97,opt,name=relabel,proto3" json:"relabel,omitempty"`
 	StartTimestamps *StartTimestamps `protobuf:"varint,110,opt,name=start_timestamps,json=startTimestamps,proto3,enum=muster.cluster.v1.StartTimestamps,oneof" json:"start_timestamps,omitempty"`
 	Query           *QueryOptions    `protobuf:"bytes,111,opt,name=query,proto3" json:"query,omitempty"`
-	// If absent, the default options apply. Requires cluster version 4.
+	// If absent, the default options apply.
 	Ha *HAOptions `protobuf:"bytes,112,opt,name=ha,proto3" json:"ha,omitempty"`
-	// How long blocks stay in the bucket; 0 means for ever. Requires cluster version 5.
+	// How long blocks stay in the bucket; 0 means for ever.
 	BucketRetentionMs *int64 `protobuf:"varint,113,opt,name=bucket_retention_ms,json=bucketRetentionMs,proto3,oneof" json:"bucket_retention_ms,omitempty"`
 	// Number of slots that the tenant's series use: a power of two, 0 for all, or -1 for automatic.
-	// Requires cluster version 5.
 	Shards *int64 `protobuf:"varint,114,opt,name=shards,proto3,oneof" json:"shards,omitempty"`
-	// If absent, the default options apply. Requires cluster version 6.
+	// If absent, the default options apply.
 	Otlp *OTLPOptions `protobuf:"bytes,115,opt,name=otlp,proto3" json:"otlp,omitempty"`
-	// "write" or "fsync": what a replica does before it acknowledges samples. Requires cluster version 6.
-	Durability *string `protobuf:"bytes,116,opt,name=durability,proto3,oneof" json:"durability,omitempty"`
-	// Requires cluster version 7.
-	Rules *RuleOptions `protobuf:"bytes,117,opt,name=rules,proto3" json:"rules,omitempty"`
-	// Never empty, and not allowed in the defaults. Requires cluster version 9.
+	// "write" or "fsync": what a replica does before it acknowledges samples.
+	Durability *string      `protobuf:"bytes,116,opt,name=durability,proto3,oneof" json:"durability,omitempty"`
+	Rules      *RuleOptions `protobuf:"bytes,117,opt,name=rules,proto3" json:"rules,omitempty"`
+	// Never empty, and not allowed in the defaults.
 	SeriesRetention *SeriesRetention `protobuf:"bytes,118,opt,name=series_retention,json=seriesRetention,proto3" json:"series_retention,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -3015,9 +3008,9 @@ type RuleOptions struct {
 	GeneratorUrl *string `protobuf:"bytes,4,opt,name=generator_url,json=generatorUrl,proto3,oneof" json:"generator_url,omitempty"`
 	// Whether the tenant may change its own rules.
 	SelfService *bool `protobuf:"varint,5,opt,name=self_service,json=selfService,proto3,oneof" json:"self_service,omitempty"`
-	// How long rules wait for late samples; 0 disables waiting. Requires cluster version 8.
+	// How long rules wait for late samples; 0 disables waiting.
 	MaxSampleWaitMs *int64 `protobuf:"varint,6,opt,name=max_sample_wait_ms,json=maxSampleWaitMs,proto3,oneof" json:"max_sample_wait_ms,omitempty"`
-	// The query_offset of groups that have none. Requires cluster version 10.
+	// The query_offset of groups that have none.
 	QueryOffsetMs *int64 `protobuf:"varint,7,opt,name=query_offset_ms,json=queryOffsetMs,proto3,oneof" json:"query_offset_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3199,7 +3192,7 @@ func (x *ExternalLabel) GetValue() string {
 	return ""
 }
 
-// RuleFile is the content of one of a tenant's rule namespaces. Requires cluster version 7.
+// RuleFile is the content of one of a tenant's rule namespaces.
 type RuleFile struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Tenant string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
@@ -3388,9 +3381,9 @@ type OTLPOptions struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The resource attributes that become labels of each series of the resource.
 	PromoteResourceAttributes []string `protobuf:"bytes,1,rep,name=promote_resource_attributes,json=promoteResourceAttributes,proto3" json:"promote_resource_attributes,omitempty"`
-	// The name, version, schema URL and attributes of each scope become labels. Requires cluster version 7.
+	// The name, version, schema URL and attributes of each scope become labels.
 	PromoteScopeMetadata *bool `protobuf:"varint,2,opt,name=promote_scope_metadata,json=promoteScopeMetadata,proto3,oneof" json:"promote_scope_metadata,omitempty"`
-	// The list is unset, so that the default list applies. Requires cluster version 7.
+	// The list is unset, so that the default list applies.
 	InheritsAttributes bool `protobuf:"varint,3,opt,name=inherits_attributes,json=inheritsAttributes,proto3" json:"inherits_attributes,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
@@ -3726,10 +3719,9 @@ type Limits struct {
 	LabelNameLength     *int64                 `protobuf:"varint,9,opt,name=label_name_length,json=labelNameLength,proto3,oneof" json:"label_name_length,omitempty"`
 	LabelValueLength    *int64                 `protobuf:"varint,10,opt,name=label_value_length,json=labelValueLength,proto3,oneof" json:"label_value_length,omitempty"`
 	Exemplars           *int64                 `protobuf:"varint,11,opt,name=exemplars,proto3,oneof" json:"exemplars,omitempty"`
-	// Requires cluster version 7.
-	Rules         *int64 `protobuf:"varint,12,opt,name=rules,proto3,oneof" json:"rules,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Rules               *int64                 `protobuf:"varint,12,opt,name=rules,proto3,oneof" json:"rules,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *Limits) Reset() {
@@ -3859,7 +3851,7 @@ type Route struct {
 	// still open.
 	Closed   uint64 `protobuf:"varint,20,opt,name=closed,proto3" json:"closed,omitempty"`
 	ClosedMs int64  `protobuf:"varint,21,opt,name=closed_ms,json=closedMs,proto3" json:"closed_ms,omitempty"`
-	// Number of the ring's slots that the tenant uses; 0 means all. Requires cluster version 5.
+	// Number of the ring's slots that the tenant uses; 0 means all.
 	Shards        uint32 `protobuf:"varint,22,opt,name=shards,proto3" json:"shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3958,15 +3950,14 @@ type TenantToken struct {
 	Hash      []byte `protobuf:"bytes,2,opt,name=hash,proto3" json:"hash,omitempty"`
 	CreatedMs int64  `protobuf:"varint,3,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
 	// 0 if the token never expires.
-	ExpiresMs int64  `protobuf:"varint,40,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`
-	CreatedBy string `protobuf:"bytes,41,opt,name=created_by,json=createdBy,proto3" json:"created_by,omitempty"`
-	// Any value but ACCESS_READ_WRITE requires cluster version 5.
-	Access TokenAccess `protobuf:"varint,42,opt,name=access,proto3,enum=muster.cluster.v1.TokenAccess" json:"access,omitempty"`
-	// The tenants that the token covers besides its owner, sorted by ID. Requires cluster version 8.
+	ExpiresMs int64       `protobuf:"varint,40,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`
+	CreatedBy string      `protobuf:"bytes,41,opt,name=created_by,json=createdBy,proto3" json:"created_by,omitempty"`
+	Access    TokenAccess `protobuf:"varint,42,opt,name=access,proto3,enum=muster.cluster.v1.TokenAccess" json:"access,omitempty"`
+	// The tenants that the token covers besides its owner, sorted by ID.
 	Also []*CoveredTenant `protobuf:"bytes,43,rep,name=also,proto3" json:"also,omitempty"`
-	// An optional description, which need not be unique. Requires cluster version 9.
+	// An optional description, which need not be unique.
 	Name string `protobuf:"bytes,44,opt,name=name,proto3" json:"name,omitempty"`
-	// The ID of the token that this token was rotated from. Requires cluster version 9.
+	// The ID of the token that this token was rotated from.
 	Replaces      string `protobuf:"bytes,45,opt,name=replaces,proto3" json:"replaces,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4133,7 +4124,6 @@ type Tombstone struct {
 	// Deadline for restoring the tenant, in Unix milliseconds.
 	UntilMs int64 `protobuf:"varint,51,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
 	// The tenant was deleted because a file lacked it, so a file that has it again undeletes it.
-	// Requires cluster version 8.
 	Pruned        bool `protobuf:"varint,160,opt,name=pruned,proto3" json:"pruned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4420,11 +4410,10 @@ type Settings struct {
 	// Whether nodes read the bucket themselves: "off", "read" or "manage". Empty means off, and unchanged in a command.
 	History string `protobuf:"bytes,53,opt,name=history,proto3" json:"history,omitempty"`
 	// External labels of blocks that reads of the bucket omit. Absent means none, and unchanged in a command.
-	// Requires cluster version 7.
 	IgnoredExternalLabels *LabelNames `protobuf:"bytes,54,opt,name=ignored_external_labels,json=ignoredExternalLabels,proto3" json:"ignored_external_labels,omitempty"`
-	// Whether nodes cache the results of range queries. Absent means true. Requires cluster version 8.
+	// Whether nodes cache the results of range queries. Absent means true.
 	QueryCache *bool `protobuf:"varint,55,opt,name=query_cache,json=queryCache,proto3,oneof" json:"query_cache,omitempty"`
-	// Whether series keep the label split_tenant_label. Requires cluster version 9.
+	// Whether series keep the label split_tenant_label.
 	KeepSplitLabel bool `protobuf:"varint,56,opt,name=keep_split_label,json=keepSplitLabel,proto3" json:"keep_split_label,omitempty"`
 	// The networks whose clients need neither TLS nor a credential, unless another setting requires them. Absent means
 	// loopback, and unchanged in a command. Requires cluster version 11.
@@ -4750,8 +4739,8 @@ type Token struct {
 	Version      uint64 `protobuf:"varint,8,opt,name=version,proto3" json:"version,omitempty"`
 	// Who created the token, for display.
 	CreatedBy string `protobuf:"bytes,48,opt,name=created_by,json=createdBy,proto3" json:"created_by,omitempty"`
-	// Number of nodes that may join with the token; `used` lists those that have. 0 means a single
-	// node, recorded in bound_name. Requires cluster version 3.
+	// Number of nodes that may join with the token; `used` lists those that have. 0 means a single node, recorded in
+	// bound_name.
 	Uses          uint32      `protobuf:"varint,49,opt,name=uses,proto3" json:"uses,omitempty"`
 	Used          []*TokenUse `protobuf:"bytes,50,rep,name=used,proto3" json:"used,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -5212,27 +5201,25 @@ type Cluster struct {
 	// Write periods in which samples older than widest_window_ms were accepted, ordered by start
 	// time.
 	LatePeriods []*LatePeriod `protobuf:"bytes,67,rep,name=late_periods,json=latePeriods,proto3" json:"late_periods,omitempty"`
-	// Losses that an operator has accepted. Requires cluster version 5.
+	// Losses that an operator has accepted.
 	AcceptedLosses []*AcceptedLoss `protobuf:"bytes,74,rep,name=accepted_losses,json=acceptedLosses,proto3" json:"accepted_losses,omitempty"`
-	// The samples that were either uploaded or are in a tenant's bucket_losses. Requires cluster version 6.
+	// The samples that were either uploaded or are in a tenant's bucket_losses.
 	Uploads *UploadProgress `protobuf:"bytes,121,opt,name=uploads,proto3" json:"uploads,omitempty"`
-	// The latest increase of the default retention. Requires cluster version 5.
+	// The latest increase of the default retention.
 	DefaultRaise *RetentionRaise `protobuf:"bytes,90,opt,name=default_raise,json=defaultRaise,proto3" json:"default_raise,omitempty"`
-	// IDs of deleted tenants that have left blocks in the bucket, oldest first. Requires cluster
-	// version 5.
+	// IDs of deleted tenants that have left blocks in the bucket, oldest first.
 	NamesInBucket []string `protobuf:"bytes,91,rep,name=names_in_bucket,json=namesInBucket,proto3" json:"names_in_bucket,omitempty"`
 	// Tenants have automatic shards by default, instead of all slots. It is set in clusters that were
 	// created with cluster version 5.
 	AutoShards bool `protobuf:"varint,92,opt,name=auto_shards,json=autoShards,proto3" json:"auto_shards,omitempty"`
-	// The history of the default windows, oldest first. Requires cluster version 6.
+	// The history of the default windows, oldest first.
 	Windows []*WindowPeriod `protobuf:"bytes,120,rep,name=windows,proto3" json:"windows,omitempty"`
-	// Sorted names of the members that evaluate rules. Requires cluster version 7.
-	Evaluators []string `protobuf:"bytes,130,rep,name=evaluators,proto3" json:"evaluators,omitempty"`
-	// This field and the next require cluster version 8.
+	// Sorted names of the members that evaluate rules.
+	Evaluators  []string     `protobuf:"bytes,130,rep,name=evaluators,proto3" json:"evaluators,omitempty"`
 	BucketClaim *BucketClaim `protobuf:"bytes,140,opt,name=bucket_claim,json=bucketClaim,proto3" json:"bucket_claim,omitempty"`
 	// An operator has accepted the losses of blocks in the bucket that were final at this time.
 	AcceptedBlocksMs int64 `protobuf:"varint,141,opt,name=accepted_blocks_ms,json=acceptedBlocksMs,proto3" json:"accepted_blocks_ms,omitempty"`
-	// Sorted by block. Requires cluster version 9.
+	// Sorted by block.
 	WithdrawnLosses []*WithdrawnLoss `protobuf:"bytes,155,rep,name=withdrawn_losses,json=withdrawnLosses,proto3" json:"withdrawn_losses,omitempty"`
 	// The time of the raise to cluster version 11, at which series gained the labels of their sources. It is 0 in a
 	// cluster that was created with that version.
@@ -5891,8 +5878,7 @@ type LostHistory struct {
 	TimeMs int64                  `protobuf:"varint,3,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
 	// Time of the newest surviving change, after which changes may be lost; 0 if unknown.
 	SinceMs int64 `protobuf:"varint,70,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
-	// Each slot has an epoch for the lost time, which ends at revision `before`. This field and the
-	// following ones require cluster version 6.
+	// Each slot has an epoch for the lost time, which ends at revision `before`.
 	HasEpochs bool `protobuf:"varint,120,opt,name=has_epochs,json=hasEpochs,proto3" json:"has_epochs,omitempty"`
 	// The stores of all nodes that are known to have been members in the lost time.
 	Stores []*FormerStore `protobuf:"bytes,121,rep,name=stores,proto3" json:"stores,omitempty"`

@@ -143,10 +143,9 @@ type ReadClient interface {
 	Select(ctx context.Context, in *SelectRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SelectResponse], error)
 	LabelNames(ctx context.Context, in *LabelsRequest, opts ...grpc.CallOption) (*LabelsResponse, error)
 	LabelValues(ctx context.Context, in *LabelsRequest, opts ...grpc.CallOption) (*LabelsResponse, error)
-	// Exemplars and Metadata require cluster version 2.
 	Exemplars(ctx context.Context, in *ExemplarsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ExemplarsResponse], error)
 	Metadata(ctx context.Context, in *MetadataRequest, opts ...grpc.CallOption) (*MetadataResponse, error)
-	// Stamps describes what a Select would read, to validate cached results. It requires cluster version 8.
+	// Stamps describes what a Select would read, to validate cached results.
 	Stamps(ctx context.Context, in *StampsRequest, opts ...grpc.CallOption) (*StampsResponse, error)
 }
 
@@ -246,10 +245,9 @@ type ReadServer interface {
 	Select(*SelectRequest, grpc.ServerStreamingServer[SelectResponse]) error
 	LabelNames(context.Context, *LabelsRequest) (*LabelsResponse, error)
 	LabelValues(context.Context, *LabelsRequest) (*LabelsResponse, error)
-	// Exemplars and Metadata require cluster version 2.
 	Exemplars(*ExemplarsRequest, grpc.ServerStreamingServer[ExemplarsResponse]) error
 	Metadata(context.Context, *MetadataRequest) (*MetadataResponse, error)
-	// Stamps describes what a Select would read, to validate cached results. It requires cluster version 8.
+	// Stamps describes what a Select would read, to validate cached results.
 	Stamps(context.Context, *StampsRequest) (*StampsResponse, error)
 	mustEmbedUnimplementedReadServer()
 }
