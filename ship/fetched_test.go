@@ -1,9 +1,6 @@
 package ship_test
 
 import (
-	"context"
-	"errors"
-	"os"
 	"path/filepath"
 	"testing"
 	"time"
@@ -48,28 +45,4 @@ func TestAFetchedBlockIsUploadedUnlessThisBucketHasItsSamples(t *testing.T) {
 	require.NoError(t, b.Monitor(t, folderAt(t, next)).Probe(t.Context()))
 	require.Equal(t, 3, b.Sync(t), "the node has another bucket")
 	require.Equal(t, 3*shiptest.Samples, shiptest.SamplesIn(t, next))
-}
-
-func TestAdoptedBlocksAreShipped(t *testing.T) {
-	b := shiptest.NewBed(t, "a")
-	src, old := &b.Sources[0], time.Now().Add(-time.Hour)
-	shiptest.WriteBlock(t, src.Dir, 0, 1)
-	require.NoError(t, os.Chtimes(src.Dir, old, old))
-	b.Sync(t)
-	b.Sync(t) // after this scan, the shipper rereads the directories only if they change
-
-	dir, damage := t.TempDir(), errors.New("damaged")
-	kept := shiptest.WriteBlock(t, dir, 0, 3)
-	require.NoError(t, os.Chtimes(dir, old, old.Add(-time.Hour)))
-	src.Adopted = []layout.AdoptedDir{{
-		Dir:   dir,
-		Check: func(context.Context, ulid.ULID) error { return damage },
-	}}
-	_, err := b.Shipper.Sync(t.Context())
-	require.ErrorIs(t, err, damage)
-	require.Equal(t, 1, b.Shipper.Pending())
-	damage = nil
-	require.Equal(t, 1, b.Sync(t))
-	require.True(t, b.IsShipped(0, kept))
-	require.Equal(t, 3*shiptest.Samples, shiptest.SamplesIn(t, b.Root), "the series that this node has already shipped is subtracted")
 }

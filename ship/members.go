@@ -198,16 +198,13 @@ func (s *Shipper) openOnce(ctx context.Context, src layout.Source, id ulid.ULID)
 	if err := s.check(ctx, src, id); err != nil {
 		return b, err
 	}
-	for _, dir := range src.Dirs() {
-		found, _ := tsdb.SelectBlocks(dir, func(other ulid.ULID) bool { return other == id })
-		if len(found) == 0 {
-			continue
-		}
-		b.Block = found[0]
-		b.files, err = blockdir.Open(b.Dir)
-		return b, err
+	found, _ := tsdb.SelectBlocks(src.Dir, func(other ulid.ULID) bool { return other == id })
+	if len(found) == 0 {
+		return b, fs.ErrNotExist
 	}
-	return b, fs.ErrNotExist
+	b.Block = found[0]
+	b.files, err = blockdir.Open(b.Dir)
+	return b, err
 }
 
 // MarkShipped adds the blocks of a notice to the ledger. They may be deleted an hour later, also if

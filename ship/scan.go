@@ -115,15 +115,10 @@ type found struct {
 // readable blocks are still returned.
 func scan(src layout.Source, safe func(ulid.ULID) bool) (found, error) {
 	f := found{present: map[ulid.ULID]bool{}}
-	var blocks []blockdir.Block
-	var err, notRemoved error
-	for _, dir := range src.Dirs() {
-		more, unread := tsdb.SelectBlocks(dir, func(id ulid.ULID) bool {
-			f.present[id] = true
-			return !safe(id)
-		})
-		blocks, err, notRemoved = append(blocks, more...), errors.Join(err, unread), errors.Join(notRemoved, removeCopies(dir))
-	}
+	blocks, err := tsdb.SelectBlocks(src.Dir, func(id ulid.ULID) bool {
+		f.present[id] = true
+		return !safe(id)
+	})
 	if err != nil {
 		for id := range f.present {
 			if !safe(id) && !slices.ContainsFunc(blocks, func(b blockdir.Block) bool { return b.ULID == id }) {
@@ -136,14 +131,11 @@ func scan(src layout.Source, safe func(ulid.ULID) bool) (found, error) {
 		return cmp.Or(cmp.Compare(a.MinTime, b.MinTime), a.ULID.Compare(b.ULID))
 	})
 	f.blocks = blocks
-	return f, errors.Join(err, notRemoved)
+	return f, errors.Join(err, removeCopies(src.Dir))
 }
 
 // check verifies the integrity of a local block.
 func (s *Shipper) check(ctx context.Context, src layout.Source, id ulid.ULID) error {
-	if a := src.AdoptedDir(id); a != nil {
-		return a.Check(ctx, id)
-	}
 	if s.cfg.Check == nil {
 		return nil
 	}
@@ -173,7 +165,7 @@ const mtimeMargin = 2 * time.Second
 type changes struct{ sum, latest int64 }
 
 func lastChanges(src layout.Source) (at changes) {
-	for _, dir := range append(src.Dirs(), filepath.Join(src.Dir, tsdb.ArchiveName)) {
+	for _, dir := range []string{src.Dir, filepath.Join(src.Dir, tsdb.ArchiveName)} {
 		if info, err := os.Stat(dir); err == nil {
 			changed := info.ModTime().UnixNano()
 			at = changes{at.sum + changed, max(at.latest, changed)}

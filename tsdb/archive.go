@@ -35,7 +35,7 @@ import (
 type archive struct {
 	dir   string
 	cache *BlockCache
-	owner BlockOwner
+	owner *tenant
 
 	fetched fetchedSamples
 	// opening is held for reading while a query lists and opens blocks.
@@ -77,7 +77,7 @@ func parseSpan(name string) (b blockSpan, ok bool) {
 	return b, errors.Join(errs[:]...) == nil
 }
 
-func newArchive(tenantDir string, cache *BlockCache, owner BlockOwner) *archive {
+func newArchive(tenantDir string, cache *BlockCache, owner *tenant) *archive {
 	return &archive{dir: filepath.Join(tenantDir, ArchiveName), cache: cache, owner: owner, newest: map[ulid.ULID]int64{}}
 }
 

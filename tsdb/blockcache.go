@@ -200,34 +200,14 @@ func (c *BlockCache) Open() int {
 	return len(c.blocks)
 }
 
-// A BlockOwner handles the errors of blocks that cannot be read.
-type BlockOwner interface {
-	// OpenFailed is called when a block cannot be opened for a query. It returns the error that
-	// fails the query, or nil to skip the block.
-	OpenFailed(dir string, err error) error
-	// ReadFailed is called when an open block contains data that cannot be decoded. It must not
-	// block, and may be called many times.
-	ReadFailed(dir string)
-}
-
-// ChunkQuerier returns a querier over the given blocks for the inclusive range [mint, maxt], in
-// milliseconds. The blocks stay open until the caller closes the querier.
-func (c *BlockCache) ChunkQuerier(blocks []blockdir.Block, mint, maxt int64, owner BlockOwner) (storage.ChunkQuerier, error) {
-	qs, err := openEach(c, blocks, func(b blockdir.Block) string { return b.Dir }, mint, maxt, owner)
-	if err != nil {
-		return nil, err
-	}
-	return mergeChunks(qs), nil
-}
-
 // openEach opens a querier for each block.
-func openEach[B any](c *BlockCache, blocks []B, dir func(B) string, mint, maxt int64, owner BlockOwner) ([]storage.ChunkQuerier, error) {
+func openEach(c *BlockCache, blocks []blockSpan, dir func(blockSpan) string, mint, maxt int64, owner *tenant) ([]storage.ChunkQuerier, error) {
 	var qs []storage.ChunkQuerier
 	for _, b := range blocks {
 		q, err := c.chunkQuerier(dir(b), mint, maxt, owner)
 		if err == nil {
 			qs = append(qs, q)
-		} else if err = owner.OpenFailed(dir(b), err); err != nil {
+		} else if err = owner.openFailed(dir(b), err); err != nil {
 			return nil, errors.Join(err, closeAll(qs))
 		}
 	}
@@ -244,7 +224,7 @@ func closeAll(qs []storage.ChunkQuerier) error {
 
 // chunkQuerier returns a querier for the block in dir. The block stays open until the querier is
 // closed.
-func (c *BlockCache) chunkQuerier(dir string, mint, maxt int64, owner BlockOwner) (storage.ChunkQuerier, error) {
+func (c *BlockCache) chunkQuerier(dir string, mint, maxt int64, owner *tenant) (storage.ChunkQuerier, error) {
 	b, err := c.acquire(dir)
 	if err != nil {
 		return nil, fmt.Errorf("open block: %w", err)

@@ -19,7 +19,7 @@ import (
 
 // queryBlock returns a querier for a finished block. If the block's data cannot be decoded, the
 // query fails and the owner is notified. The TSDB verifies checksums only when it reads the data.
-func (c *BlockCache) queryBlock(b *promtsdb.Block, mint, maxt int64, owner BlockOwner) (storage.ChunkQuerier, error) {
+func (c *BlockCache) queryBlock(b *promtsdb.Block, mint, maxt int64, owner *tenant) (storage.ChunkQuerier, error) {
 	q, err := promtsdb.NewBlockChunkQuerier(checkedBlock{b, owner, &c.hashes}, mint, maxt)
 	switch {
 	case err != nil:
@@ -51,7 +51,7 @@ func plainBlock(q storage.ChunkQuerier) *promtsdb.Block {
 
 type checkedBlock struct {
 	*promtsdb.Block
-	owner  BlockOwner
+	owner  *tenant
 	hashes *hashIndexes
 }
 
@@ -67,7 +67,7 @@ func (b checkedBlock) Chunks() (promtsdb.ChunkReader, error) {
 
 func (b checkedBlock) report(err error) {
 	if err != nil {
-		b.owner.ReadFailed(b.Dir())
+		b.owner.readFailed(b.Dir())
 	}
 }
 

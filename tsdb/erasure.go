@@ -48,8 +48,8 @@ const (
 // afterwards are clean. Each earlier block is inspected once, and replaced if necessary.
 type Eraser struct {
 	DB *DB
-	// Adopted erases the tenant's blocks in the stores of departed nodes. It may be nil.
-	Adopted func(context.Context, Key, *Erasure) error
+	// Adopted returns an error while a tenant has blocks outside the DB. It may be nil.
+	Adopted func(Key) error
 }
 
 // tenantErasure is a tenant's state of erasure. Only Eraser.Erase uses the field running.
@@ -201,10 +201,10 @@ func (j *Erasure) advance(ctx context.Context) error {
 		}
 	}
 	if j.eraser.Adopted != nil {
-		err = firstFailure(err, j.eraser.Adopted(ctx, j.t.key, j))
+		err = firstFailure(err, j.eraser.Adopted(j.t.key))
 	}
 	for _, b := range j.t.d.state.damagedOf(j.t.key) {
-		if !b.Deleted && j.Overlaps(b.Mint, b.Maxt) {
+		if !b.Deleted && j.overlaps(b.Mint, b.Maxt) {
 			err = firstFailure(err, WaitDamaged)
 		}
 	}
@@ -214,8 +214,8 @@ func (j *Erasure) advance(ctx context.Context) error {
 	return firstFailure(headErr, err)
 }
 
-// Overlaps reports whether the deletions include a time in [mint, maxt].
-func (j *Erasure) Overlaps(mint, maxt int64) bool { return len(j.set.Overlapping(mint, maxt)) > 0 }
+// overlaps reports whether the deletions include a time in [mint, maxt].
+func (j *Erasure) overlaps(mint, maxt int64) bool { return len(j.set.Overlapping(mint, maxt)) > 0 }
 
 // firstFailure returns the first error, but prefers a failure to an ErasureWait.
 func firstFailure(a, b error) error {
@@ -231,7 +231,7 @@ func (j *Erasure) checkHead(ctx context.Context) (err error) {
 	t, set := j.t, j.set.WithoutExpiries()
 	if e := t.peek(); e != nil {
 		err = e.awaitAppend(ctx)
-		if j.Overlaps(min(e.db.Head().MinTime(), e.db.Head().MinOOOTime()), math.MaxInt64) { // a head seldom has expired times
+		if j.overlaps(min(e.db.Head().MinTime(), e.db.Head().MinOOOTime()), math.MaxInt64) { // a head seldom has expired times
 			set = j.set
 		}
 		t.release(e)

@@ -275,7 +275,7 @@ func TestRewrittenAndAddedBlocksKeepOriginAndVotes(t *testing.T) {
 	for block := range slices.Chunk(blocks, 1) {
 		require.True(t, blockdir.Rulings.Is(block[0].BlockMeta))
 		require.EqualValues(t, 4, block[0].Stats.NumSamples)
-		q, err := b.DB.cfg.Blocks.ChunkQuerier(block, 0, 10, nil)
+		q, err := b.DB.cfg.Blocks.chunkQuerier(block[0].Dir, 0, 10, nil)
 		require.NoError(t, err)
 		for set := q.Select(t.Context(), true, &storage.SelectHints{End: 10, DisableTrimming: true, Func: AsStored}, everySeries); set.Next(); {
 			all, err := storage.ExpandChunks(set.At().Iterator(nil))

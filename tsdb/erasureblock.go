@@ -18,8 +18,8 @@ import (
 	"github.com/muster-metrics/muster/tsdb/erase"
 )
 
-// Inspect returns the change that the block in dir needs. It reads each block once.
-func (j *Erasure) Inspect(ctx context.Context, dir string, owner BlockOwner) (erase.Need, error) {
+// inspect returns the change that the block in dir needs. It reads each block once.
+func (j *Erasure) inspect(ctx context.Context, dir string) (erase.Need, error) {
 	id := blockdir.IDOf(dir)
 	if need, known := j.needs[id]; known {
 		return need, nil
@@ -29,24 +29,24 @@ func (j *Erasure) Inspect(ctx context.Context, dir string, owner BlockOwner) (er
 	}
 	need, err := erase.Inspect(ctx, dir, j.set)
 	if err != nil {
-		return 0, blockFailed(dir, owner, fmt.Errorf("inspect block %s: %w", id, err))
+		return 0, j.blockFailed(dir, fmt.Errorf("inspect block %s: %w", id, err))
 	}
 	j.needs[id] = need
 	return need, nil
 }
 
 // blockFailed has the block checked for damage, unless it was just archived or removed.
-func blockFailed(dir string, owner BlockOwner, err error) error {
+func (j *Erasure) blockFailed(dir string, err error) error {
 	if !exists(dir) {
 		return WaitBlocks
 	}
-	owner.ReadFailed(dir)
+	j.t.readFailed(dir)
 	return err
 }
 
-// Rewrite writes the replacement of the block in dir, with the ID erase.ReplacementID, and calls install to move
-// it into place. The next start removes its temporary directory after a crash.
-func (j *Erasure) Rewrite(ctx context.Context, dir string, owner BlockOwner, install func(tmp string) error) error {
+// rewrite writes the replacement of the block in dir, with the ID erase.ReplacementID, and archives
+// it as next. The next start removes its temporary directory after a crash.
+func (j *Erasure) rewrite(ctx context.Context, dir string, next blockSpan) error {
 	cfg, id := &j.t.d.cfg, blockdir.IDOf(dir)
 	segment := cmp.Or(cfg.ChunkFileBytes, blockSegment)
 	if time.Now().After(j.until) {
@@ -58,7 +58,7 @@ func (j *Erasure) Rewrite(ctx context.Context, dir string, owner BlockOwner, ins
 	}
 	b, err := blockdir.Read(dir, id)
 	if err != nil {
-		return blockFailed(dir, owner, err)
+		return j.blockFailed(dir, err)
 	}
 	blockdir.MarkOriginals(&b.BlockMeta, b.BlockMeta)
 	b.ULID = erase.ReplacementID(id)
@@ -68,7 +68,7 @@ func (j *Erasure) Rewrite(ctx context.Context, dir string, owner BlockOwner, ins
 	}
 	defer os.RemoveAll(tmp)
 	if err := erase.Rewrite(ctx, dir, tmp, b.BlockMeta, j.set, segment); err != nil {
-		return blockFailed(dir, owner, err)
+		return j.blockFailed(dir, err)
 	}
 	cfg.rewriteStep()
 	if !exists(dir) { // the block has expired or was dropped meanwhile
@@ -78,7 +78,7 @@ func (j *Erasure) Rewrite(ctx context.Context, dir string, owner BlockOwner, ins
 		return err
 	}
 	j.needs[b.ULID] = erase.Keep
-	return install(tmp)
+	return j.t.archive.add(tmp, next)
 }
 
 // inheritUpload marks the replacement in tmp as shipped if the old block is.
@@ -96,10 +96,6 @@ func (j *Erasure) inheritUpload(old ulid.ULID, tmp string) error {
 	return durable.WriteJSON(filepath.Join(tmp, blockdir.MetaName), b.BlockMeta)
 }
 
-// AwaitsUpload reports whether the bucket may lack a block's samples. An upload may be reading such a block, so it
-// must not be replaced.
-func (j *Erasure) AwaitsUpload(id ulid.ULID) bool { return j.t.d.cfg.bucketMayLack(j.t.key, id) }
-
 // eraseBlock replaces or removes a block if that is necessary. A crash after each step has this effect:
 //
 //  1. Writing the replacement: the next start removes it.
@@ -109,11 +105,11 @@ func (j *Erasure) AwaitsUpload(id ulid.ULID) bool { return j.t.d.cfg.bucketMayLa
 //  4. Renaming the old block: the next start removes its files.
 func (j *Erasure) eraseBlock(ctx context.Context, id ulid.ULID, folder blockFolder) error {
 	t, dir := j.t, filepath.Join(j.t.dir, folder.place, folder.name)
-	need, err := j.Inspect(ctx, dir, t)
+	need, err := j.inspect(ctx, dir)
 	switch {
 	case err != nil || need == erase.Keep:
 		return err
-	case j.AwaitsUpload(id):
+	case t.d.cfg.bucketMayLack(t.key, id): // an upload may be reading the block
 		return WaitUpload
 	case folder.place != ArchiveName:
 		return cmp.Or(j.releaseBlock(id), error(WaitArchive))
@@ -125,7 +121,7 @@ func (j *Erasure) eraseBlock(ctx context.Context, id ulid.ULID, folder blockFold
 	next := (blockSpan{erase.ReplacementID(id), old.mint, old.maxt})
 	if need == erase.Replace {
 		if _, written := t.archive.find(next.id); !written {
-			if err := j.Rewrite(ctx, dir, t, func(tmp string) error { return t.archive.add(tmp, next) }); err != nil {
+			if err := j.rewrite(ctx, dir, next); err != nil {
 				return err
 			}
 		}

@@ -357,8 +357,12 @@ func TestHistogramsAreInTheBlocksOfALeavingNode(t *testing.T) {
 	cache := NewBlockCache(oslimit.New())
 	defer cache.Close()
 	for name, readings := range want {
-		q, err := cache.ChunkQuerier(blocks, math.MinInt64, math.MaxInt64, db.all()[0])
-		require.NoError(t, err)
-		sameReadings(t, name, readingsOf(t, q, name), readings)
+		var all []storage.ChunkQuerier
+		for _, b := range blocks {
+			q, err := cache.chunkQuerier(b.Dir, math.MinInt64, math.MaxInt64, db.all()[0])
+			require.NoError(t, err)
+			all = append(all, q)
+		}
+		sameReadings(t, name, readingsOf(t, mergeChunks(all), name), readings)
 	}
 }

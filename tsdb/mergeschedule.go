@@ -182,7 +182,7 @@ func (t *tenant) mergePeriod(ctx context.Context, blocks []blockSpan) (merged bo
 		dir := t.archive.path(b)
 		in, err := concat.Read(dir)
 		if err != nil {
-			return false, cmp.Or(t.OpenFailed(dir, err), err)
+			return false, cmp.Or(t.openFailed(dir, err), err)
 		}
 		inputs = append(inputs, in)
 	}

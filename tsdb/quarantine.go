@@ -82,8 +82,9 @@ type damageChecks struct {
 	rescuing atomic.Bool // whether the head is being compacted because WAL or WBL files were lost
 }
 
-// OpenFailed implements BlockOwner.
-func (t *tenant) OpenFailed(dir string, err error) error {
+// openFailed handles a block that cannot be opened for a query. It returns the error that fails the query, or nil to
+// skip the block.
+func (t *tenant) openFailed(dir string, err error) error {
 	if errors.Is(err, ErrManyBlocks) || errors.Is(err, ErrNotReady) {
 		return err
 	}
@@ -105,8 +106,8 @@ func (t *tenant) OpenFailed(dir string, err error) error {
 	return err
 }
 
-// ReadFailed implements BlockOwner.
-func (t *tenant) ReadFailed(dir string) {
+// readFailed handles an open block with data that cannot be decoded. It does not block, and may be called many times.
+func (t *tenant) readFailed(dir string) {
 	if !t.damage.running.CompareAndSwap(false, true) {
 		return
 	}
@@ -180,7 +181,7 @@ func (t *tenant) probeLost(before, now []*promtsdb.Block) {
 		if exists(b.Dir()) {
 			err = t.probe(b.Dir())
 		} else {
-			err = t.OpenFailed(b.Dir(), fs.ErrNotExist)
+			err = t.openFailed(b.Dir(), fs.ErrNotExist)
 		}
 		if err != nil {
 			t.d.cfg.Log.Error("failed to reload block, skipping it until the TSDB is reopened", "tenant", t.key.Tenant, "err", err)

@@ -98,9 +98,6 @@ func (t *tenant) expiryRule() func(blockSpan) bool {
 	return t.d.cfg.expired(t.key, s)
 }
 
-// DiskFull reports whether the disk has too little free space to accept samples.
-func (d *DB) DiskFull() bool { return d.cfg.diskFull() }
-
 func (c *Config) diskFull() bool {
 	return errors.Is(c.Limits.Check(c.Dir, c.MinFree), oslimit.ErrDiskFull)
 }

@@ -66,7 +66,7 @@ func (s *Server) exemplarsOf(ctx context.Context, v tenantView, selectors [][]*l
 			}
 		}
 	}
-	if len(inner) == 0 || v.kept != nil {
+	if len(inner) == 0 {
 		return nil
 	}
 	found, err := v.data.Exemplars(ctx, v.key, in.Start, in.End, inner...)

@@ -31,7 +31,7 @@ func (s *Server) Info(ctx context.Context, _ *infopb.InfoRequest) (*infopb.InfoR
 	}
 	for _, v := range views {
 		set := &storepb.LabelSet{Labels: labelsPB(v.external)}
-		mint := v.status().MinTime
+		mint := v.data.Status(v.key).MinTime
 		out.LabelSets = append(out.LabelSets, set)
 		store.TsdbInfos = append(store.TsdbInfos, &infopb.TSDBInfo{Labels: set, MinTime: mint, MaxTime: math.MaxInt64})
 		store.MinTime = min(store.MinTime, mint)

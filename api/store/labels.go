@@ -73,7 +73,7 @@ func (s *Server) forEachTenant(ctx context.Context, label string, mint, maxt int
 		if len(inner) > 0 && !metricuse.IsSearch(label, inner) {
 			s.cfg.MetricUses.Note(v.key, inner)
 		}
-		q, err := v.querier(mint, maxt)
+		q, err := v.data.ChunkQuerier(v.key, mint, maxt)
 		if err != nil {
 			warnings = append(warnings, fmt.Sprintf("tenant %s: %v", v.key.Tenant, err))
 			continue

@@ -31,9 +31,6 @@ func (s *Server) MetricMetadata(in *storepb.MetricMetadataRequest, stream grpc.S
 	}
 	out := &storepb.MetricMetadata{Metadata: map[string]*storepb.MetricMetadataEntry{}}
 	for _, v := range views {
-		if v.kept != nil {
-			continue
-		}
 		known, err := v.data.Metadata(ctx, v.key)
 		if err != nil {
 			err = s.warn(ctx, fmt.Sprintf("tenant %s: %v", v.key.Tenant, err), in.PartialResponseStrategy, func(text string) error {

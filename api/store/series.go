@@ -143,10 +143,10 @@ func (s *Server) openTenants(ctx context.Context, open *queriers, views []tenant
 		if !req.skipChunks || !metricuse.IsSearch("", inner) {
 			s.cfg.MetricUses.Note(v.key, inner)
 		}
-		if req.mint > req.maxt || v.status().MinTime > req.maxt {
+		if req.mint > req.maxt || v.data.Status(v.key).MinTime > req.maxt {
 			continue
 		}
-		q, err := v.querier(req.mint, req.maxt)
+		q, err := v.data.ChunkQuerier(v.key, req.mint, req.maxt)
 		if err != nil {
 			if ctx.Err() != nil {
 				return nil, nil, budget.StatusError(ctx, "open", err)

@@ -18,15 +18,12 @@ import (
 
 	"github.com/muster-metrics/muster/api/metricuse"
 	"github.com/muster-metrics/muster/api/querylimit"
-	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/infopb"
 	"github.com/muster-metrics/muster/proto/statuspb"
 	"github.com/muster-metrics/muster/proto/storepb"
 	"github.com/muster-metrics/muster/tsdb"
-	"github.com/muster-metrics/muster/tsdb/adopted"
 	"github.com/muster-metrics/muster/tsdb/budget"
-	"github.com/muster-metrics/muster/tsdb/deleted"
 )
 
 // Data is the node's own storage. It is implemented by *tsdb.DB.
@@ -46,18 +43,6 @@ type Data interface {
 	HeadStats(key tsdb.Key, limit int) *promtsdb.Stats
 }
 
-// AdoptedStores provides access to the copies that this node keeps of the stores of nodes that have
-// left the cluster. Their series are served with the same labels as on the departed nodes.
-type AdoptedStores interface {
-	// Answering returns the stores of departed nodes that this node can serve reads from: it is assigned
-	// to keep a copy of them, and its copy is complete.
-	Answering() []adopted.SealedStore
-	// Keys returns the tenants that have blocks in the given store.
-	Keys(store adopted.StoreID) []tsdb.Key
-	ChunkQuerier(store adopted.StoreID, key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error)
-	Status(store adopted.StoreID, key tsdb.Key) tsdb.Status
-}
-
 // Config configures a Server.
 type Config struct {
 	// Node is this node's name, which is used as the value of the replica label.
@@ -70,9 +55,6 @@ type Config struct {
 	// TenantOf returns the tenant that the caller's certificate is bound to, and whether it is
 	// bound to one. If it is not, or if TenantOf is nil, the caller may read all tenants.
 	TenantOf func(ctx context.Context) (tenant string, bound bool)
-	// Adopted provides this node's copies of the stores of nodes that have left the cluster. It is nil if
-	// this node keeps none.
-	Adopted AdoptedStores
 	// MetricUses records the selectors of requests. It may be nil.
 	MetricUses *metricuse.Tracker
 	// HasMarks reports whether a tenant's blocks in the bucket that overlap [mint, maxt] may have the label
@@ -130,34 +112,6 @@ type tenantView struct {
 	// external holds the labels that are added to all of the tenant's series.
 	external labels.Labels
 	data     Data
-	// kept is set if the TSDB is in this node's copy of the store of a node that has left the
-	// cluster. It is nil for this node's own store.
-	kept *keptStore
-}
-
-// keptStore is this node's copy of the store of a node that has left the cluster.
-type keptStore struct {
-	AdoptedStores
-	id     adopted.StoreID
-	hidden deleted.Set
-}
-
-func (v tenantView) querier(mint, maxt int64) (storage.ChunkQuerier, error) {
-	if v.kept != nil {
-		q, err := v.kept.ChunkQuerier(v.kept.id, v.key, mint, maxt)
-		if err != nil {
-			return nil, err
-		}
-		return v.kept.hidden.Querier(q, mint, maxt), nil
-	}
-	return v.data.ChunkQuerier(v.key, mint, maxt)
-}
-
-func (v tenantView) status() tsdb.Status {
-	if v.kept != nil {
-		return v.kept.Status(v.kept.id, v.key)
-	}
-	return v.data.Status(v.key)
 }
 
 // visibleTenants returns the TSDBs that the caller may read. It skips the TSDBs of deleted tenants,
@@ -181,25 +135,11 @@ func (s *Server) visibleTenants(ctx context.Context) ([]tenantView, error) {
 		t := st.Tenant(key.Tenant)
 		return (!bound || key.Tenant == only) && t != nil && t.Incarnation == key.Incarnation
 	}
-	external := func(key tsdb.Key, node string) labels.Labels {
-		return labels.FromStrings(st.Settings().TenantLabel, key.Tenant, st.Settings().ReplicaLabel, node)
-	}
 	var out []tenantView
 	for _, key := range s.data.Keys() {
 		if visible(key) {
-			out = append(out, tenantView{key: key, external: external(key, s.cfg.Node), data: s.data})
-		}
-	}
-	if s.cfg.Adopted == nil {
-		return out, nil
-	}
-	// Series of a departed node keep that node's replica label.
-	for _, keep := range s.cfg.Adopted.Answering() {
-		node := st.StoreByID(keep.Store[:]).GetNode()
-		for _, key := range s.cfg.Adopted.Keys(keep.Store) {
-			if node != "" && visible(key) {
-				out = append(out, tenantView{key: key, external: external(key, node), kept: &keptStore{s.cfg.Adopted, keep.Store, read.DeletionsOf(s.cfg.State(), key)}})
-			}
+			external := labels.FromStrings(st.Settings().TenantLabel, key.Tenant, st.Settings().ReplicaLabel, s.cfg.Node)
+			out = append(out, tenantView{key: key, external: external, data: s.data})
 		}
 	}
 	return out, nil

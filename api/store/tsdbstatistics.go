@@ -40,7 +40,7 @@ func (s *Server) TSDBStatistics(in *statuspb.TSDBStatisticsRequest, stream grpc.
 	all := map[string]*statuspb.TSDBStatisticsEntry{}
 	for _, v := range views {
 		inner, matches := splitExternal(matchers, v.external)
-		if !matches || len(inner) > 0 || v.kept != nil || in.GetTenant() != "" && in.GetTenant() != v.key.Tenant {
+		if !matches || len(inner) > 0 || in.GetTenant() != "" && in.GetTenant() != v.key.Tenant {
 			continue
 		}
 		st := v.data.HeadStats(v.key, limit)

@@ -7,7 +7,6 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/tsdb"
-	"github.com/muster-metrics/muster/tsdb/adopted"
 )
 
 // tenantExists reports whether the tenant that key identifies exists in the control state or can be
@@ -38,8 +37,8 @@ func (l *Evacuator) cutHeads(ctx context.Context, st *state.State) ([]tsdb.Key, 
 	return keys, nil
 }
 
-// shipBlocks uploads and verifies every block that is not in the bucket yet, including blocks kept
-// for departed nodes. It returns false if no bucket is configured.
+// shipBlocks uploads and verifies every block that is not in the bucket yet. It returns false if no
+// bucket is configured.
 func (l *Evacuator) shipBlocks(ctx context.Context, keys []tsdb.Key) (bool, error) {
 	if l.cfg.Bucket == nil {
 		return false, nil
@@ -47,22 +46,18 @@ func (l *Evacuator) shipBlocks(ctx context.Context, keys []tsdb.Key) (bool, erro
 	l.setProgress("shipping", "the blocks of %s to the bucket", state.Plural(len(keys), "tenant"))
 	shipErr := l.cfg.Bucket.Ship(ctx)
 	pending, first := 0, ""
-	folders := l.cfg.Adopted.FoldersToShip()
 	for _, key := range keys {
-		folders = append(folders, adopted.Folder{Key: key, Dir: l.cfg.Data.Path(key)})
-	}
-	for _, f := range folders {
-		blocks, err := tsdb.BlocksIn(f.Dir)
+		blocks, err := tsdb.BlocksIn(l.cfg.Data.Path(key))
 		if err != nil {
-			return false, fmt.Errorf("tenant %s: %w", f.Key.Tenant, err)
+			return false, fmt.Errorf("tenant %s: %w", key.Tenant, err)
 		}
 		for _, b := range blocks {
-			if l.cfg.Bucket.HasCopy(f.Key, b.ULID) {
+			if l.cfg.Bucket.HasCopy(key, b.ULID) {
 				continue
 			}
 			pending++
 			if first == "" {
-				first = fmt.Sprintf("block %s of tenant %s", b.ULID, f.Key.Tenant)
+				first = fmt.Sprintf("block %s of tenant %s", b.ULID, key.Tenant)
 			}
 		}
 	}

@@ -1,98 +1,231 @@
 package decommission
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"io/fs"
 	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
+	promtsdb "github.com/prometheus/prometheus/tsdb"
 
+	"github.com/muster-metrics/muster/cluster/health"
+	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
-	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
-	"github.com/muster-metrics/muster/tsdb/adopted"
+	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// Propose submits a change to the control state; see cluster.Node.Propose.
-type Propose func(ctx context.Context, cmd *clusterpb.Command) (*clusterpb.ProposeResponse, error)
+// Data is this node's own store. It is implemented by *tsdb.DB.
+type Data interface {
+	AddBlock(key tsdb.Key, write func(dir string) (promtsdb.BlockMeta, error)) error
+	Gaps() tsdb.Gaps
+}
 
-// CustodianConfig configures a Custodian. Store, State and Adopted are required.
+// CustodianConfig configures a Custodian. Every and Log are optional.
 type CustodianConfig struct {
+	// Dir is the directory adopted/, which need not exist.
+	Dir string
 	// Store is the ID of this node's own store.
-	Store [16]byte
-	State func() *state.State
-	// Propose is used to stop keeping a departed node's store once it is no longer needed. If
-	// Propose is nil, such stores are kept. Setting it also requires Health and Now.
+	Store   [16]byte
+	Data    Data
+	State   func() *state.State
 	Propose Propose
 	Health  func() []*clusterpb.Health
 	Now     func() time.Time
 	// Current reports whether a leader has confirmed the control state since this node started.
-	// Nothing is removed until then. If it is nil, the state counts as confirmed.
 	Current func() bool
-	// DiskFull reports whether this node is refusing samples because its disk is full. Optional.
-	DiskFull func() bool
-	// Every is how often expired blocks are removed. Default 1m.
+	// Every is the interval of Migrate. Default 1m.
 	Every time.Duration
 	Log   *slog.Logger
 }
 
-// Custodian serves reads from the blocks of departed nodes that an older release handed to this
-// node, until those blocks have been copied.
+// A Custodian migrates the blocks that releases before 0.4.0 gave to this node. It adds them to the node's own
+// tenants, which then stand in for the departed store until copy targets have its samples. The departed store's gaps
+// stay apart from the node's own, because a repair of those would clear them without fetching its slots.
 type Custodian struct {
-	peerpb.UnimplementedCustodyServer
-	*adopted.Stores
-
-	cfg CustodianConfig
-	log *slog.Logger
+	cfg    CustodianConfig
+	stores atomic.Pointer[[]*adoptedStore] // nil until Open has returned
 }
 
-// NewCustodian returns a Custodian that keeps its blocks in stores. cfg.Log may be nil.
-func NewCustodian(stores *adopted.Stores, cfg CustodianConfig) *Custodian {
-	if cfg.Current == nil {
-		cfg.Current = func() bool { return true }
-	}
+// NewCustodian returns a Custodian whose stores count as not responding until Open has returned.
+func NewCustodian(cfg CustodianConfig) *Custodian {
 	cfg.Every = cmp.Or(cfg.Every, time.Minute)
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
-	return &Custodian{Stores: stores, cfg: cfg, log: cfg.Log}
+	return &Custodian{cfg: cfg}
 }
 
-// Register adds the service to the gRPC server of the cluster port.
-func (t *Custodian) Register(to grpc.ServiceRegistrar) { peerpb.RegisterCustodyServer(to, t) }
+// Open adds the blocks to the tenants, which must be open. A block that cannot be added is a gap until Migrate adds it.
+func (c *Custodian) Open(ctx context.Context) error {
+	var lastNoticed int64
+	for _, g := range c.cfg.Data.Gaps().All() {
+		lastNoticed = max(lastNoticed, g.Noticed)
+	}
+	stores, err := openAdopted(c.cfg.Dir, lastNoticed)
+	if err != nil {
+		return fmt.Errorf("open the blocks of departed nodes: %w", err)
+	}
+	for _, s := range stores {
+		c.logFailure(ctx, c.addBlocks(ctx, c.cfg.State(), s))
+	}
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	c.stores.Store(&stores)
+	return nil
+}
 
-// Answering returns the departed nodes' stores for which this node serves reads: those that it is
-// assigned to keep and of which it has all blocks.
-func (t *Custodian) Answering() []adopted.SealedStore {
-	st := t.cfg.State()
-	own := storeNumber(st, t.cfg.Store)
-	var out []adopted.SealedStore
-	for _, id := range t.StoreIDs() {
-		since, ok := st.Custody(storeNumber(st, id), own)
-		if seal := t.Sealed(id); ok && seal != nil && seal.Custody == since {
-			out = append(out, adopted.SealedStore{Store: id, Custody: since})
+// Run calls Migrate periodically until ctx is canceled.
+func (c *Custodian) Run(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(c.cfg.Every):
+			c.logFailure(ctx, c.Migrate(ctx))
+		}
+	}
+}
+
+func (c *Custodian) logFailure(ctx context.Context, err error) {
+	if err != nil && ctx.Err() == nil {
+		c.cfg.Log.Error("failed to migrate the blocks of a departed node", "err", err)
+	}
+}
+
+// Migrate adds the remaining blocks, ends each custody that is no longer needed, and removes the files that it leaves.
+func (c *Custodian) Migrate(ctx context.Context) error {
+	stores := c.stores.Load()
+	if stores == nil || !c.cfg.Current() {
+		return nil
+	}
+	st := c.cfg.State()
+	var errs []error
+	var left []*adoptedStore
+	for _, s := range *stores {
+		err := c.addBlocks(ctx, st, s)
+		departed := st.StoreByID(s.id)
+		_, isKept := st.Custody(ring.Store(departed.GetNumber()), c.self(st))
+		if err == nil && departed != nil && c.self(st) != 0 && !isKept {
+			err = durable.RemoveDir(s.dir)
+			if err == nil {
+				c.cfg.Log.Info("migrated the blocks of a departed node", "node", departed.GetNode())
+				continue
+			}
+		}
+		left = append(left, s)
+		errs = append(errs, err, s.removeBlocks(st))
+	}
+	c.stores.Store(&left)
+	for _, departed := range st.StoresKeptBy(c.self(st)) {
+		errs = append(errs, c.endCustody(ctx, st, departed))
+	}
+	return errors.Join(errs...)
+}
+
+func (c *Custodian) self(st *state.State) ring.Store {
+	return ring.Store(st.StoreByID(c.cfg.Store[:]).GetNumber())
+}
+
+// addBlocks adds a store's blocks to the tenants that exist or can be restored.
+func (c *Custodian) addBlocks(ctx context.Context, st *state.State, s *adoptedStore) (failed error) {
+	for _, t := range s.Tenants {
+		for _, b := range t.Blocks {
+			if b.added.Load() || !tenantExists(st, t.key()) || ctx.Err() != nil {
+				continue
+			}
+			dir := filepath.Join(s.dir, t.key().String(), b.ULID.String())
+			added, err := addBlock(ctx, c.cfg.Data, t.key(), dir)
+			b.added.Store(added)
+			if err != nil {
+				failed = errors.Join(failed, fmt.Errorf("%s: %w", dir, err))
+			}
+		}
+	}
+	return cmp.Or(ctx.Err(), failed)
+}
+
+// removeBlocks removes the blocks of deleted tenants. It removes added blocks only once the cluster cannot return to
+// the previous release, which reads them here.
+func (s *adoptedStore) removeBlocks(st *state.State) (failed error) {
+	for _, t := range s.Tenants {
+		dir := filepath.Join(s.dir, t.key().String())
+		newest := max(st.Tenant(t.Tenant).GetIncarnation(), st.Tombstone(t.Tenant).GetIncarnation())
+		if !tenantExists(st, t.key()) && newest >= t.Incarnation {
+			failed = errors.Join(failed, os.RemoveAll(dir))
+		}
+		for _, b := range t.Blocks {
+			if b.added.Load() && st.Supports(state.MigratedCustody) {
+				failed = errors.Join(failed, os.RemoveAll(filepath.Join(dir, b.ULID.String())))
+			}
+		}
+	}
+	return failed
+}
+
+// endCustody gives up a departed store once the members have copied it, or if this node never received all of it.
+func (c *Custodian) endCustody(ctx context.Context, st *state.State, departed *clusterpb.Store) error {
+	if c.sealed(st, departed) != nil && len(health.StillNeeded(st, ring.Store(departed.GetNumber()), c.cfg.Health(), c.cfg.Now().UnixMilli())) > 0 {
+		return nil
+	}
+	others := slices.DeleteFunc(slices.Clone(departed.GetCustodians()), func(n uint32) bool { return ring.Store(n) == c.self(st) })
+	return propose(ctx, c.cfg.Propose, st, &clusterpb.Command{Change: &clusterpb.Command_SetCustodians{
+		SetCustodians: &clusterpb.SetCustodians{Store: departed.GetNumber(), Were: departed.GetCustodians(), Custodians: others},
+	}})
+}
+
+// sealed returns the directory of a departed store if its seal belongs to the current custody, or nil. Open must have returned.
+func (c *Custodian) sealed(st *state.State, departed *clusterpb.Store) *adoptedStore {
+	since, _ := st.Custody(ring.Store(departed.GetNumber()), c.self(st))
+	for _, s := range *c.stores.Load() {
+		if bytes.Equal(s.id, departed.GetId()) && s.Custody == since {
+			return s
+		}
+	}
+	return nil
+}
+
+// Kept implements read.KeptStores.
+func (c *Custodian) Kept(key tsdb.Key) (out []read.KeptStore) {
+	st := c.cfg.State()
+	for _, departed := range st.StoresKeptBy(c.self(st)) {
+		if k, ok := c.kept(st, departed, key); ok {
+			out = append(out, k)
 		}
 	}
 	return out
 }
 
-// storeNumber returns the number of the store with the given ID, or 0 if it is not in the control
-// state.
-func storeNumber(st *state.State, id [16]byte) ring.Store {
-	return ring.Store(st.StoreByID(id[:]).GetNumber())
+// kept describes a tenant in a departed store, and reports false if this node has no copy of the store.
+func (c *Custodian) kept(st *state.State, departed *clusterpb.Store, key tsdb.Key) (read.KeptStore, bool) {
+	k := read.KeptStore{ID: departed.GetId(), Opened: c.stores.Load() != nil}
+	k.Custody, _ = st.Custody(ring.Store(departed.GetNumber()), c.self(st))
+	if !k.Opened {
+		return k, true
+	}
+	s := c.sealed(st, departed)
+	if s != nil {
+		k.Gaps, k.NoticedBefore = s.gapsOf(key), s.noticedBefore
+	}
+	return k, s != nil
 }
 
-// errReplaced is returned to a node of an older release that tries to hand over its blocks.
-var errReplaced = status.Error(codes.FailedPrecondition, "this release removes nodes by copying their samples: upgrade all nodes, including the node that is being removed")
+const waitAdopted tsdb.ErasureWait = "the directory adopted/ has blocks of the tenant: finish the upgrade, and remove the blocks that are damaged"
 
-// Hand rejects a block handover from an older release.
-func (*Custodian) Hand(grpc.BidiStreamingServer[peerpb.HandRequest, peerpb.HandResponse]) error {
-	return errReplaced
-}
-
-// Seal rejects the final block list of a handover from an older release.
-func (*Custodian) Seal(context.Context, *peerpb.SealRequest) (*peerpb.SealResponse, error) {
-	return nil, errReplaced
+// Erased returns an error while adopted/ has blocks of a tenant, which may contain deleted series.
+func (c *Custodian) Erased(key tsdb.Key) error {
+	blocks, err := fs.Glob(os.DirFS(c.cfg.Dir), "*/"+key.String()+"/*/*")
+	if len(blocks) > 0 {
+		return waitAdopted
+	}
+	return err
 }

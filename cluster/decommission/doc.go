@@ -1,5 +1,5 @@
-// Package decommission implements a node's part in its own removal, and serves the blocks that older
-// releases handed to it.
+// Package decommission implements a node's part in its own removal, and migrates the blocks that
+// releases before 0.4.0 handed to it (Custodian).
 //
 // A store is one node's data directory. Series are hashed into slots, and an epoch is a period in
 // which a slot had a fixed set of replicas. A copy target is a store that must copy an epoch.
@@ -12,10 +12,4 @@
 //	leader      assigns copy targets to the node's epochs (coverage.Planner)
 //	targets     fetch the epochs, preferably from the leaving node (repair.Copier)
 //	leader      removes the member once health.StillNeeded reports nothing
-//
-// The Custodian only reads data of releases before 0.4.0. Up to cluster version 4, a leaving node sent
-// its blocks to another node, its custodian, and
-// custodians also rebuilt lost stores. The Custodian serves reads from such blocks, which are in the
-// directory adopted/, until copy targets have copied them. It then gives up its assignment as
-// custodian and deletes the blocks.
 package decommission

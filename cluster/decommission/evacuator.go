@@ -15,8 +15,10 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/tsdb"
-	"github.com/muster-metrics/muster/tsdb/adopted"
 )
+
+// Propose submits a change to the control state; see cluster.Node.Propose.
+type Propose func(ctx context.Context, cmd *clusterpb.Command) (*clusterpb.ProposeResponse, error)
 
 // Bucket is the object storage that blocks are uploaded to.
 type Bucket interface {
@@ -38,7 +40,6 @@ type EvacuatorConfig struct {
 	// Current reports whether a leader has confirmed the control state since this node started.
 	Current func() bool
 	Data    *tsdb.DB // the node's own storage
-	Adopted *adopted.Stores
 	// Bucket is nil if blocks are not uploaded.
 	Bucket Bucket
 	// Every is how often the node checks whether it is being removed. Default 1s.

@@ -1,7 +1,6 @@
 package decommission
 
 import (
-	"slices"
 	"time"
 
 	"github.com/muster-metrics/muster/cluster/coverage"
@@ -13,29 +12,18 @@ import (
 )
 
 // KeptStores returns the heartbeat entries for the departed nodes' stores that this node keeps.
-func (t *Custodian) KeptStores() []*clusterpb.KeptStore {
-	st := t.cfg.State()
-	var out []*clusterpb.KeptStore
-	for _, s := range t.Answering() {
-		seal := t.Sealed(s.Store)
-		if seal == nil {
+func (c *Custodian) KeptStores() (out []*clusterpb.KeptStore) {
+	st := c.cfg.State()
+	for _, departed := range st.StoresKeptBy(c.self(st)) {
+		k, ok := c.kept(st, departed, tsdb.Key{})
+		if !ok || !k.Opened {
 			continue
 		}
-		kept := &clusterpb.KeptStore{
-			Store: uint32(storeNumber(st, s.Store)), Custody: s.Custody, LacksBeforeMs: seal.LacksBefore(),
-			ReportsGaps: true,
-		}
-		if all, own := t.Gaps(s.Store); len(all)+len(own) > 0 {
-			// The current time is not needed to filter out expired ranges of lost samples, because
-			// retention already removes them from the store's manifest.
-			kept.Gaps = ReportGaps(st, time.UnixMilli(0), func(k tsdb.Key) []tsdb.Gap { return slices.Concat(all, own[k]) })
-			open := func(g tsdb.Gap) bool { return g.Mint > 0 && !g.Fetched }
-			kept.Lossy = slices.ContainsFunc(all, open)
-			for k, gaps := range own {
-				kept.Lossy = kept.Lossy || st.Tenant(k.Tenant).GetIncarnation() == k.Incarnation && slices.ContainsFunc(gaps, open)
-			}
-		}
-		out = append(out, kept)
+		gaps := ReportGaps(st, c.cfg.Now(), func(key tsdb.Key) []tsdb.Gap {
+			ofTenant, _ := c.kept(st, departed, key)
+			return ofTenant.Status(tsdb.Status{Gaps: c.cfg.Data.Gaps().Of(key)}).Gaps
+		})
+		out = append(out, &clusterpb.KeptStore{Store: departed.GetNumber(), Custody: k.Custody, Gaps: gaps, ReportsGaps: true}) // ReportsGaps is a remnant for 0.9.0
 	}
 	return out
 }

@@ -2,6 +2,7 @@ package decommission
 
 import (
 	"context"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -9,14 +10,11 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
-	"google.golang.org/grpc"
 
+	"github.com/muster-metrics/muster/cluster/state/statetest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 	"github.com/muster-metrics/muster/tsdb"
-	"github.com/muster-metrics/muster/tsdb/adopted"
-	"github.com/muster-metrics/muster/tsdb/blockdir"
-	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -36,78 +34,73 @@ type testCluster struct {
 
 type testNode struct {
 	*apitest.Node
-	dir     string
-	adopted *adopted.Stores
-	taker   *Custodian
+	dir       string
+	custodian *Custodian
 }
 
-func newTestCluster(t *testing.T) *testCluster {
-	b := &testCluster{t: t, now: base, nodes: map[string]*testNode{}}
-	b.Cluster = apitest.New(t, func() time.Time { return b.now }, 3)
+func newTestCluster(t *testing.T) *testCluster { return newTestClusterIn(t, t.TempDir()) }
+
+// newTestClusterIn starts the nodes with their data directories in dir.
+func newTestClusterIn(t *testing.T, dir string) *testCluster {
+	return startTestCluster(t, statetest.New(t, func() time.Time { return base }, nil), dir)
+}
+
+// startTestCluster adds n2 and n3 to a control state, and starts the nodes.
+func startTestCluster(t *testing.T, control *statetest.Cluster, dir string) *testCluster {
+	b := &testCluster{Cluster: apitest.From(t, control), t: t, now: base, nodes: map[string]*testNode{}}
+	b.Join("n2")
+	b.Join("n3")
 	b.key = b.AddTenant("acme")
 	for _, name := range []string{"n1", "n2", "n3"} {
-		b.start(name)
+		b.start(name, filepath.Join(dir, name))
 	}
 	b.cfg = EvacuatorConfig{
 		Node: "n3", Store: b.nodes["n3"].ID, State: b.State, Propose: b.Propose,
 		Announced: func() uint64 { return b.State().Revision() }, Current: func() bool { return true },
-		Data: b.nodes["n3"].DB, Adopted: b.nodes["n3"].adopted, Now: func() time.Time { return b.now },
+		Data: b.nodes["n3"].DB, Now: func() time.Time { return b.now },
 	}
 	b.leaver = NewEvacuator(b.cfg)
 	return b
 }
 
-// start runs a member with an empty store.
-// adoptedUploads makes a node upload its adopted blocks once the cluster has a bucket, and keep them.
-type adoptedUploads struct{ *testCluster }
-
-func (a adoptedUploads) MustShip(adopted.StoreID, tsdb.Key) bool { return a.cfg.Bucket != nil }
-
-func (a adoptedUploads) MustKeep(adopted.StoreID, tsdb.Key, ulid.ULID) bool {
-	return a.cfg.Bucket != nil
-}
-
-func (b *testCluster) start(name string) *testNode {
-	t, dir := b.t, b.t.TempDir()
+// start runs a member whose custodian is not open yet.
+func (b *testCluster) start(name, dir string) *testNode {
 	p := &testNode{Node: b.Start(name, tsdb.Config{Dir: dir + "/tenants"}), dir: dir}
 	b.nodes[name] = p
-	p.adopted = adopted.New(adopted.Config{
-		Dir: p.dir + "/adopted", Blocks: tsdb.NewBlockCache(oslimit.New()), Now: func() time.Time { return b.now },
-		Bucket: adoptedUploads{b},
+	p.custodian = NewCustodian(CustodianConfig{
+		Dir: dir + "/adopted", Store: p.ID, Data: p.DB, State: b.State, Propose: b.Propose,
+		Health: b.health, Now: func() time.Time { return b.now }, Current: func() bool { return true },
 	})
-	require.NoError(t, p.adopted.Open())
-	t.Cleanup(func() { require.NoError(t, p.adopted.Close()) })
-	p.taker = NewCustodian(p.adopted, CustodianConfig{
-		Store: p.ID, State: b.State, Propose: b.Propose,
-		Health: b.health, Now: func() time.Time { return b.now },
-	})
-	srv := grpc.NewServer(grpc.WaitForHandlers(true))
-	p.taker.Register(srv)
-	p.Serve(srv)
 	return p
 }
 
 func (b *testCluster) health() (out []*clusterpb.Health) {
 	for _, m := range b.State().Members() {
-		out = append(out, &clusterpb.Health{Report: &clusterpb.Report{Node: m.GetName(), KeptStores: b.nodes[m.GetName()].taker.KeptStores()}, LastContactMs: 10})
+		out = append(out, &clusterpb.Health{Report: &clusterpb.Report{Node: m.GetName(), KeptStores: b.nodes[m.GetName()].custodian.KeptStores()}, LastContactMs: 10})
 	}
 	return out
 }
 
-// handOver starts a node's removal and hands its blocks to another node to keep, as an older
-// release did.
-func (b *testCluster) handOver(from, to *testNode) []blockdir.Block {
+// handOver starts a node's removal and hands its blocks to another node, as an older release did. It returns the
+// blocks' directories on that node.
+func (b *testCluster) handOver(from, to *testNode) (dirs []string) {
 	b.t.Helper()
 	b.write(from)
 	blocks, err := from.DB.Empty(b.t.Context(), b.key)
 	require.NoError(b.t, err)
+	dir := apitest.Adopted{Store: from.ID[:], Custody: b.assignCustody(from, to), Key: b.key, Blocks: blocks}.Write(b.t, to.dir+"/adopted")
+	for _, block := range blocks {
+		dirs = append(dirs, filepath.Join(dir, b.key.String(), block.ULID.String()))
+	}
+	require.Greater(b.t, len(dirs), 1)
+	return dirs
+}
+
+// assignCustody starts a node's removal with another node as its custodian, and returns the custody's revision.
+func (b *testCluster) assignCustody(from, to *testNode) uint64 {
 	b.Apply(&clusterpb.BeginRemoval{Name: from.Name}, &clusterpb.SetCustodians{Store: uint32(from.Store), Custodians: []uint32{uint32(to.Store)}})
 	since, _ := b.State().Custody(from.Store, to.Store)
-	apitest.WriteAdopted(b.t, to.dir+"/adopted", from.ID, adopted.Seal{
-		Custody: since, Tenants: []adopted.SealedTenant{{Tenant: b.key.Tenant, Incarnation: b.key.Incarnation}},
-	}, blocks...)
-	require.NoError(b.t, to.adopted.Open())
-	return blocks
+	return since
 }
 
 // remove starts the removal of n3.
@@ -126,10 +119,9 @@ func (b *testCluster) write(p *testNode) {
 
 // fakeBucket is a bucket that has either all blocks or none.
 type fakeBucket struct {
-	err   error
-	safe  bool
-	lacks ulid.ULID // block that is reported as missing even if the bucket has all others
+	err  error
+	safe bool
 }
 
-func (f *fakeBucket) Ship(context.Context) error            { return f.err }
-func (f *fakeBucket) HasCopy(_ tsdb.Key, id ulid.ULID) bool { return f.safe && id != f.lacks }
+func (f *fakeBucket) Ship(context.Context) error           { return f.err }
+func (f *fakeBucket) HasCopy(_ tsdb.Key, _ ulid.ULID) bool { return f.safe }

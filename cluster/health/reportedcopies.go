@@ -73,7 +73,7 @@ func reportedCopies(s *state.State, healths []*clusterpb.Health, absent state.Ab
 			r := reports[m.GetName()]
 			k := keptStore(r, st.GetNumber(), st.GetCustody()[i])
 			if silent := absent(m) != ""; k != nil || silent {
-				c.add(of, reportedCopy{state.StoreOf(n), silent, keptGaps(k), nil, closedSetOf(r)})
+				c.add(of, reportedCopy{state.StoreOf(n), silent, k.GetGaps(), nil, closedSetOf(r)})
 			}
 		}
 	}
@@ -100,26 +100,6 @@ func (c *allCopies) remaining(s *state.State) *allCopies {
 		})
 	}
 	return c
-}
-
-// keptGaps returns the time ranges missing from a member's copy of another store. Older releases
-// report no ranges, only that the copy is incomplete everywhere or before a certain time.
-func keptGaps(k *clusterpb.KeptStore) []*clusterpb.Gap {
-	switch {
-	case k.GetReportsGaps():
-		return k.GetGaps()
-	case k.GetLossy():
-		return gapsBefore(coverage.FarTime)
-	default:
-		return gapsBefore(k.GetLacksBeforeMs())
-	}
-}
-
-func gapsBefore(ms int64) []*clusterpb.Gap {
-	if ms == 0 {
-		return nil
-	}
-	return []*clusterpb.Gap{{Ring: anyRing, BeginMs: -coverage.FarTime, EndMs: ms}}
 }
 
 func (c *allCopies) add(of ring.Store, one reportedCopy) {

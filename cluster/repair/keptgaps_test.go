@@ -15,7 +15,6 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 	"github.com/muster-metrics/muster/tsdb"
-	"github.com/muster-metrics/muster/tsdb/adopted"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
@@ -26,10 +25,8 @@ func (b *testCluster) keep(by *testNode, of ring.Store, fetching, gaps []tsdb.Ga
 	were := b.State().Store(of).GetCustodians()
 	b.ApplyAt(time.Now().UnixMilli(), &clusterpb.SetCustodians{Store: uint32(of), Were: were, Custodians: append(slices.Clone(were), uint32(by.Store))})
 	since, _ := b.State().Custody(of, by.Store)
-	apitest.WriteAdopted(b.t, by.keptDir, adopted.StoreID(b.State().Store(of).GetId()), adopted.Seal{
-		Custody: since, Fetching: fetching, Tenants: []adopted.SealedTenant{{Tenant: b.key.Tenant, Incarnation: b.key.Incarnation, Gaps: gaps}},
-	}, blocks...)
-	require.NoError(b.t, by.kept.Open())
+	apitest.Adopted{Store: b.State().Store(of).GetId(), Custody: since, Key: b.key, Blocks: blocks, Gaps: gaps, Fetching: fetching}.Write(b.t, by.keptDir)
+	require.NoError(b.t, by.custodian.Open(b.t.Context()))
 }
 
 // replaceN3 removes n3 as an older release did: n4 joins, and one node keeps a copy of n3's store.
@@ -49,30 +46,26 @@ func (b *testCluster) replaceN3(keeper int, gaps ...tsdb.Gap) {
 // reports whether it still has any.
 func (b *testCluster) keeps(p *testNode) bool {
 	b.t.Helper()
-	for range 2 { // only the second RemoveExpired call deletes the blocks
-		require.NoError(b.t, p.custodian.RemoveExpired(b.t.Context()))
+	for range 2 { // only the second Migrate call deletes the blocks
+		require.NoError(b.t, p.custodian.Migrate(b.t.Context()))
 	}
 	return len(b.State().StoresKeptBy(p.Store)) > 0
 }
 
 // The only copy of the samples is in a removed node's store, which another node keeps.
-func TestAKeptStoreIsBackfilledUploadedAndRemoved(t *testing.T) {
+func TestAKeptStoreIsBackfilledAndRemoved(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newTestClusterWithRF(t, 3, 1)
 		b.writeMinute(inClosedWindow())
 		b.replaceN3(3)
 		n4 := b.nodes[2]
-		n4.unshipped = true
 		require.True(t, b.keeps(n4), "before the upgrade")
 		b.assign()
 		require.True(t, b.keeps(n4), "before the copying")
 		b.copyEpochs()
 		require.False(t, b.keeps(n4))
 		b.requireRestored(60)
-		require.Len(t, n4.kept.FoldersToShip(), 1)
-		n4.unshipped = false
-		require.False(t, b.keeps(n4))
 		left, err := os.ReadDir(n4.keptDir)
 		require.NoError(t, err)
 		require.Empty(t, left)
@@ -92,9 +85,10 @@ func TestAnIncompleteKeptCopyDoesNotReplaceTheWhole(t *testing.T) {
 				b.replaceN3(3)
 				if cause == "spare" {
 					b.keep(n1, n3.Store, nil, []tsdb.Gap{{Maxt: time.Now().Add(-time.Hour).UnixMilli()}}, nil)
-				} else { // n1 detects the damage only when it reads the block
-					b.keep(n1, n3.Store, nil, nil, b.blocks(n3))
-					require.NoError(t, os.Truncate(filepath.Join(n1.kept.Blocks(n3.ID, b.key)[0].Dir, "index"), 0))
+				} else {
+					blocks := b.blocks(n3)
+					require.NoError(t, os.Truncate(filepath.Join(blocks[0].Dir, "index"), 0))
+					b.keep(n1, n3.Store, nil, nil, blocks)
 				}
 				b.down["n4"] = true
 				b.assign()
@@ -184,6 +178,47 @@ func TestAStoreThatANodeKeepsCountsForItsOwnGaps(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The gap of a departed store must neither count against its custodian's own samples, nor end with their repair.
+func TestTheGapsOfAKeptStoreStayApartFromTheCustodians(t *testing.T) {
+	onCopies(t, func(t *testing.T, b *testCluster) {
+		n1, from := b.nodes[0], time.Now().Add(-10*time.Minute).Truncate(time.Minute)
+		b.writeMinute(from, "n3")
+		lacked := tsdb.Gap{Mint: from.UnixMilli(), Maxt: from.Add(time.Minute).UnixMilli()}
+		b.replaceN3(0, lacked)
+		require.Empty(t, n1.DB.Status(b.key).Gaps)
+		require.NoError(t, n1.healer.fillGaps(t.Context()))
+		require.Equal(t, []tsdb.Gap{lacked}, n1.custodian.Kept(b.key)[0].Status(n1.DB.Status(b.key)).Gaps)
+		b.copyEpochs()
+		require.False(t, b.keeps(n1))
+		b.requireRestored(60)
+	})
+}
+
+// n4 has never been a replica of the lost time, so the repair of its own slots proves nothing about n3's samples.
+func TestACustodiansLossCountsForTheKeptStoreUntilItIsCopied(t *testing.T) {
+	onCopies(t, func(t *testing.T, b *testCluster) {
+		from := time.Now().Add(-10 * time.Minute).Truncate(time.Minute)
+		b.writeMinute(from)
+		b.replaceN3(3)
+		n4 := b.nodes[2]
+		repair := func() {
+			clear(n4.healer.gapAttempts)
+			for range 3 {
+				require.NoError(t, n4.healer.fillGaps(t.Context()))
+			}
+		}
+		require.NoError(t, n4.DB.Gaps().Declare(from, from.Add(time.Minute)))
+		repair()
+		require.NotEmpty(t, n4.custodian.Kept(b.key)[0].Status(n4.DB.Status(b.key)).Gaps)
+		b.copyEpochs()
+		repair()
+		require.False(t, b.keeps(n4))
+		repair()
+		require.Empty(t, n4.DB.Status(b.key).Gaps)
+		b.requireRestored(60)
+	})
 }
 
 // n3 left before it had refetched its lost samples, and n4 keeps its blocks. Until the copying

@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"bytes"
 	"context"
 	"encoding/hex"
 	"iter"
@@ -20,7 +21,6 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/tsdb"
-	"github.com/muster-metrics/muster/tsdb/adopted"
 	"github.com/muster-metrics/muster/tsdb/diff"
 	"github.com/muster-metrics/muster/tsdb/pace"
 	"github.com/muster-metrics/muster/tsdb/vote"
@@ -38,23 +38,6 @@ type Data interface {
 type readable interface {
 	Status(key tsdb.Key) tsdb.Status
 	RepairQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error)
-}
-
-// keptStore is this node's copy of the store of a node that has left the cluster.
-type keptStore struct {
-	all   *adopted.Stores
-	id    adopted.StoreID
-	state func() *state.State
-}
-
-func (s keptStore) Status(key tsdb.Key) tsdb.Status { return s.all.Status(s.id, key) }
-
-func (s keptStore) RepairQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error) {
-	q, err := s.all.ChunkQuerier(s.id, key, mint, maxt)
-	if err != nil {
-		return nil, err
-	}
-	return read.DeletionsOf(s.state(), key).Final().Querier(q, mint, maxt), nil
 }
 
 // Misses tracks the samples that did not reach each store. It is implemented by *quorum.Missed.
@@ -75,7 +58,7 @@ type Server struct {
 	data   readable
 	marks  *Watermarks
 	misses Misses
-	kept   *adopted.Stores // stores kept for departed nodes; may be nil
+	kept   read.KeptStores
 	// shippedTo reports which samples of this node are in the bucket. It may be nil.
 	shippedTo read.ShippedTo
 	// digestSem allows one digest computation at a time, so that other members cannot saturate this
@@ -85,9 +68,8 @@ type Server struct {
 	steps atomic.Uint64
 }
 
-// NewServer returns the Repair service. The state function returns the latest control state, and
-// kept holds this node's copies of the stores of departed nodes.
-func NewServer(state func() *state.State, data Data, marks *Watermarks, misses Misses, kept *adopted.Stores) *Server {
+// NewServer returns the Repair service. The state function returns the latest control state.
+func NewServer(state func() *state.State, data Data, marks *Watermarks, misses Misses, kept read.KeptStores) *Server {
 	return &Server{state: state, data: data, marks: marks, misses: misses, kept: kept, digestSem: make(chan struct{}, 1)}
 }
 
@@ -133,17 +115,11 @@ func (s *Server) Digests(r *peerpb.DigestsRequest, stream grpc.ServerStreamingSe
 	if err != nil {
 		return err
 	}
-	data := s.data
-	if len(r.GetStore()) > 0 {
-		if data = s.keptStore(r.GetStore()); data == nil {
-			return status.Error(codes.NotFound, "the requested store is not kept on this node")
-		}
-	}
 	ctx := pace.WithProgress(stream.Context(), func() { s.steps.Add(1) })
 	for _, t := range r.GetTenants() {
 		key := tsdb.Key{Tenant: t.GetTenant(), Incarnation: t.GetIncarnation()}
 		stop := s.keepAlive(r, stream)
-		out, err := s.digestTenant(ctx, r, data, key, in)
+		out, err := s.digestTenant(ctx, r, key, in)
 		stop()
 		if err != nil {
 			return err
@@ -155,28 +131,34 @@ func (s *Server) Digests(r *peerpb.DigestsRequest, stream grpc.ServerStreamingSe
 	return nil
 }
 
-// digestTenant waits for its turn and computes one tenant's response. It fails only if ctx ends during the wait.
-func (s *Server) digestTenant(ctx context.Context, r *peerpb.DigestsRequest, data readable, key tsdb.Key, in diff.Minutes) (*peerpb.TenantDigest, error) {
+// digestTenant waits for its turn and computes one tenant's response.
+func (s *Server) digestTenant(ctx context.Context, r *peerpb.DigestsRequest, key tsdb.Key, in diff.Minutes) (*peerpb.TenantDigest, error) {
+	kept := slices.DeleteFunc(s.kept(key), func(k read.KeptStore) bool { return !k.Opened || !bytes.Equal(k.ID, r.GetStore()) })
+	if len(r.GetStore()) > 0 && len(kept) == 0 {
+		return nil, status.Error(codes.NotFound, "the requested store is not kept on this node")
+	}
 	out := &peerpb.TenantDigest{OfChunks: r.GetOfChunks()}
 	select {
 	case s.digestSem <- struct{}{}:
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	before, watermarks := data.Status(key), s.marks.Answer(key)
+	before, watermarks := s.data.Status(key), s.marks.Answer(key)
 	var all map[int64]diff.Digest
 	var err error
 	out.Deletions = finalDeletions(s.state(), key, in)
 	if !s.withholds(key, in) {
-		all, err = digest(ctx, data, key, in, slotsOf(r.GetSlots()), r.GetOfChunks())
+		all, err = digest(ctx, s.data, key, in, slotsOf(r.GetSlots()), r.GetOfChunks())
 	}
 	<-s.digestSem
 	if out.Deletions != finalDeletions(s.state(), key, in) {
 		out.Deletions = math.MaxUint64 // unknown, and equal to no checksum
 	}
-	out.Store = read.StoreAnswer(nil, data.Status(key).WithGapsOf(before)) // merge the lost ranges from before and after the read: opening the tenant may reveal a loss, and another may be repaired meanwhile
-	if len(r.GetStore()) == 0 {
-		out.Store.Watermarks = watermarks
+	own := s.data.Status(key).WithGapsOf(before) // merge the lost ranges from before and after the read: opening the tenant may reveal a loss, and another may be repaired meanwhile
+	out.Store = read.StoreAnswer(nil, own)
+	out.Store.Watermarks = watermarks
+	if len(kept) > 0 {
+		out.Store = kept[0].Answer(own)
 	}
 	if err != nil {
 		out.Error = err.Error()
@@ -190,15 +172,6 @@ func (s *Server) digestTenant(ctx context.Context, r *peerpb.DigestsRequest, dat
 		}
 	}
 	return out, nil
-}
-
-// keptStore returns the departed node's store with the given ID, or nil if this node does not keep
-// it.
-func (s *Server) keptStore(id []byte) readable {
-	if s.kept == nil || len(id) != len(adopted.StoreID{}) || s.kept.Sealed(adopted.StoreID(id)) == nil {
-		return nil
-	}
-	return keptStore{s.kept, adopted.StoreID(id), s.state}
 }
 
 // digest computes the per-minute digests of a tenant's series in the given slots.

@@ -16,7 +16,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
@@ -32,10 +31,8 @@ import (
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 	"github.com/muster-metrics/muster/tsdb"
-	"github.com/muster-metrics/muster/tsdb/adopted"
 	"github.com/muster-metrics/muster/tsdb/deleted"
 	"github.com/muster-metrics/muster/tsdb/durable"
-	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
 // testCluster is a cluster of members with real stores and services, and a ring with replication
@@ -63,9 +60,7 @@ type testNode struct {
 	behind atomic.Pointer[state.State] // if set, the state from which the node takes deletions and serves digests
 
 	keptDir   string
-	kept      *adopted.Stores
 	custodian *decommission.Custodian
-	unshipped bool // whether the blocks that this node keeps for removed nodes are missing from the bucket
 
 	dir    string
 	marks  *Watermarks
@@ -97,11 +92,10 @@ func (b *testCluster) open(name, dir string) *testNode {
 	t := b.t
 	p := &testNode{missed: &fakeMisses{of: map[ring.Store]map[int64]bool{}}, dir: dir, keptDir: t.TempDir()}
 	p.Node = b.Start(name, tsdb.Config{Dir: dir, Deletions: func(key tsdb.Key) deleted.Set { return read.DeletionsOf(cmp.Or(p.behind.Load(), b.State()), key) }})
-	cache := tsdb.NewBlockCache(oslimit.New())
-	t.Cleanup(cache.Close)
-	p.kept = adopted.New(adopted.Config{Dir: p.keptDir, Blocks: cache, Bucket: p})
-	t.Cleanup(func() { require.NoError(t, p.kept.Close()) })
-	p.custodian = decommission.NewCustodian(p.kept, decommission.CustodianConfig{Store: p.ID, State: b.State, Propose: b.Propose, Health: b.reports, Now: time.Now})
+	p.custodian = decommission.NewCustodian(decommission.CustodianConfig{
+		Dir: p.keptDir, Store: p.ID, Data: p.DB, State: b.State, Propose: b.Propose, Health: b.reports, Now: time.Now, Current: func() bool { return true },
+	})
+	require.NoError(t, p.custodian.Open(t.Context()))
 	var err error
 	if p.marks, err = OpenWatermarks(filepath.Join(dir, "backfill.json")); err != nil {
 		t.Log(err)
@@ -128,13 +122,8 @@ func (b *testCluster) reopen(i int, stopped func()) *testNode {
 	return b.nodes[i]
 }
 
-func (*testNode) MustShip(adopted.StoreID, tsdb.Key) bool { return true }
-
-// MustKeep implements adopted.Bucket. It reports whether the bucket lacks the blocks that this node keeps for removed nodes.
-func (p *testNode) MustKeep(adopted.StoreID, tsdb.Key, ulid.ULID) bool { return p.unshipped }
-
 func (b *testCluster) server(p *testNode) *Server {
-	return NewServer(func() *state.State { return cmp.Or(p.behind.Load(), b.State()) }, p.DB, p.marks, p.missed, p.kept)
+	return NewServer(func() *state.State { return cmp.Or(p.behind.Load(), b.State()) }, p.DB, p.marks, p.missed, p.custodian.Kept)
 }
 
 // slowState returns the control state after a short sleep. Work takes no time on the virtual clock,
@@ -148,7 +137,7 @@ func (b *testCluster) slowState() *state.State {
 func (b *testCluster) serve(p *testNode, service peerpb.RepairServer, opts ...grpc.ServerOption) {
 	srv := grpc.NewServer(append(opts, grpc.WaitForHandlers(true))...)
 	p.reader = read.NewReader(p.ID, b.State, p.DB, nil)
-	p.reader.ReadAdopted(p.custodian)
+	p.reader.ReportKept(p.custodian.Kept)
 	p.reader.ReportWatermarks(p.marks.Answer)
 	p.reader.Register(srv)
 	peerpb.RegisterRepairServer(srv, service)

@@ -13,6 +13,10 @@ const (
 	SafeDefaults Feature = 11
 	// SourceLabels gives series the labels that keep their sources apart. An older node would write them without.
 	SourceLabels Feature = 11
+	// MigratedCustody lets a node remove the blocks in adopted/ that its tenants have. An older node would miss them after a rollback.
+	MigratedCustody Feature = 11
+	// featureUnhashedTexts leaves events and the texts of refusals out of State.Hash.
+	featureUnhashedTexts Feature = 11
 )
 
 // The features up to ServedVersion that change what old entries of the log mean. Other packages may assume them.

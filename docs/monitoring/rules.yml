@@ -330,13 +330,6 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has {{ $value }} damaged blocks, which it does not read: muster cluster status"
           runbook_url: http://{{ range query "topk(1, up{job=~'muster.*'})" }}{{ .Labels.instance }}{{ end }}/docs/runbooks.md#musterblockdamaged
-      - alert: MusterAdoptedBlockUnreadable
-        expr: muster_tsdb_adopted_unreadable_blocks > 0
-        for: 10m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.instance }}: {{ $value }} blocks kept for removed nodes are unreadable: check the node's log"
-          runbook_url: http://{{ range query "topk(1, up{job=~'muster.*'})" }}{{ .Labels.instance }}{{ end }}/docs/runbooks.md#musteradoptedblockunreadable
       - alert: MusterBackupFails
         expr: increase(muster_snapshot_failures_total[20m]) > 0
         labels: {severity: warning}

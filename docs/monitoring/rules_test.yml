@@ -40,7 +40,6 @@ tests:
       - {series: 'muster_bucket_lost_blocks{job="muster", instance="n1"}', values: 0x300}
       - {series: 'muster_bucket_read_only{job="muster", instance="n1"}', values: 0x300}
       - {series: 'muster_tsdb_damaged_blocks{job="muster", instance="n1"}', values: 0x300}
-      - {series: 'muster_tsdb_adopted_unreadable_blocks{job="muster", instance="n1"}', values: 0x300}
       - {series: 'muster_snapshot_failures_total{job="muster", instance="n1", place="local"}', values: 2x300}
       - {series: 'muster_rule_groups_failing{job="muster", instance="n1"}', values: 0x300}
       - {series: 'muster_rule_groups_late{job="muster", instance="n1"}', values: 0x300}
@@ -111,7 +110,6 @@ tests:
       - {series: 'muster_bucket_lost_blocks{job="muster", instance="n1"}', values: 1x600}
       - {series: 'muster_bucket_read_only{job="muster", instance="n1"}', values: 1x600}
       - {series: 'muster_tsdb_damaged_blocks{job="muster", instance="n1"}', values: 1x600}
-      - {series: 'muster_tsdb_adopted_unreadable_blocks{job="muster", instance="n1"}', values: 2x600}
       - {series: 'muster_snapshot_failures_total{job="muster", instance="n1", place="bucket"}', values: 0+1x600}
       - {series: 'muster_rule_groups_failing{job="muster", instance="n1"}', values: 1x600}
       - {series: 'muster_rule_groups_late{job="muster", instance="n1"}', values: 2x600}
@@ -166,7 +164,6 @@ tests:
           - {labels: '{alertname="MusterBucketBlocksUnreadable"}', value: 1}
           - {labels: '{alertname="MusterBlockNotWritten"}', value: 1}
           - {labels: '{alertname="MusterBlockDamaged"}', value: 1}
-          - {labels: '{alertname="MusterAdoptedBlockUnreadable"}', value: 1}
           - {labels: '{alertname="MusterBackupFails"}', value: 1}
           - {labels: '{alertname="MusterRuleGroupsFail"}', value: 1}
           - {labels: '{alertname="MusterRuleGroupsLate"}', value: 1}

@@ -529,7 +529,7 @@ type Report struct {
 	AddressStamp int64 `protobuf:"varint,31,opt,name=address_stamp,json=addressStamp,proto3" json:"address_stamp,omitempty"`
 	// Time of the node's latest scheduled snapshot in Unix milliseconds; 0 if there is none.
 	SnapshotMs int64 `protobuf:"varint,36,opt,name=snapshot_ms,json=snapshotMs,proto3" json:"snapshot_ms,omitempty"`
-	// Range of cluster versions that the binary supports; 0 means only version 1.
+	// Range of cluster versions that the binary supports.
 	ClusterVersionMin uint32 `protobuf:"varint,50,opt,name=cluster_version_min,json=clusterVersionMin,proto3" json:"cluster_version_min,omitempty"`
 	ClusterVersionMax uint32 `protobuf:"varint,51,opt,name=cluster_version_max,json=clusterVersionMax,proto3" json:"cluster_version_max,omitempty"`
 	// Revision of the latest applied CheckState, and State.Hash at that revision.
@@ -560,18 +560,16 @@ type Report struct {
 	DemandSamples []uint64 `protobuf:"varint,91,rep,packed,name=demand_samples,json=demandSamples,proto3" json:"demand_samples,omitempty"`
 	// The node's token requests for the tenants' sample rate limits.
 	TokenRequests []*TokenRequest `protobuf:"bytes,93,rep,name=token_requests,json=tokenRequests,proto3" json:"token_requests,omitempty"`
-	// Number of CPUs that the process may use; 0 if its release does not report it.
+	// Number of CPUs that the process may use.
 	Processors uint32 `protobuf:"varint,94,opt,name=processors,proto3" json:"processors,omitempty"`
-	// Generation of the node's data directory; 0 if its release does not report it. See
-	// KnownGeneration.
+	// Generation of the node's data directory. See KnownGeneration.
 	Generation uint64 `protobuf:"varint,110,opt,name=generation,proto3" json:"generation,omitempty"`
 	// The first few quarantined blocks on the node's disk, and their total number.
 	DamagedBlocks      []*DamagedBlock `protobuf:"bytes,120,rep,name=damaged_blocks,json=damagedBlocks,proto3" json:"damaged_blocks,omitempty"`
 	DamagedBlocksTotal int64           `protobuf:"varint,121,opt,name=damaged_blocks_total,json=damagedBlocksTotal,proto3" json:"damaged_blocks_total,omitempty"`
 	// The first few tenants that failed to open. The node refuses their samples.
 	ClosedTenants []*ClosedTenant `protobuf:"bytes,122,rep,name=closed_tenants,json=closedTenants,proto3" json:"closed_tenants,omitempty"`
-	// Short names (see Gap.tenants) of the first tenants that failed to open, and the total number of
-	// such tenants. The total is 0 if the node's release does not report it.
+	// Short names (see Gap.tenants) of the first tenants that failed to open, and the total number of such tenants.
 	ClosedShortNames   []uint32 `protobuf:"fixed32,123,rep,packed,name=closed_short_names,json=closedShortNames,proto3" json:"closed_short_names,omitempty"`
 	ClosedTenantsTotal int64    `protobuf:"varint,124,opt,name=closed_tenants_total,json=closedTenantsTotal,proto3" json:"closed_tenants_total,omitempty"`
 	// When the oldest sample not yet uploaded passes, or passed, its tenant's retention, in Unix
@@ -606,7 +604,7 @@ type Report struct {
 	StoreGateways []*StoreGateway `protobuf:"bytes,180,rep,name=store_gateways,json=storeGateways,proto3" json:"store_gateways,omitempty"`
 	// Some of the tenants with automatic shards that need another number of shards.
 	NeededShards []*ShardCount `protobuf:"bytes,181,rep,name=needed_shards,json=neededShards,proto3" json:"needed_shards,omitempty"`
-	// Absent if the node has no bucket or runs an older release.
+	// Absent if the node has no bucket.
 	Catalogue *CatalogueStatus `protobuf:"bytes,210,opt,name=catalogue,proto3" json:"catalogue,omitempty"`
 	// Absent until the node has seen a deletion of series.
 	Erasure *Erasure `protobuf:"bytes,220,opt,name=erasure,proto3" json:"erasure,omitempty"`
@@ -616,17 +614,15 @@ type Report struct {
 	MemoryShortage *MemoryShortage `protobuf:"bytes,231,opt,name=memory_shortage,json=memoryShortage,proto3" json:"memory_shortage,omitempty"`
 	// Absent unless the node has dropped blocks for disk space in the last minutes.
 	RecentDrops *RecentDrops `protobuf:"bytes,232,opt,name=recent_drops,json=recentDrops,proto3" json:"recent_drops,omitempty"`
-	// Absent if the node runs an older release.
-	Ruler *RulerStatus `protobuf:"bytes,240,opt,name=ruler,proto3" json:"ruler,omitempty"`
+	Ruler       *RulerStatus `protobuf:"bytes,240,opt,name=ruler,proto3" json:"ruler,omitempty"`
 	// Some of the metrics that this node's rules record and that a sender also writes.
 	DoubledMetrics []*DoubledMetrics `protobuf:"bytes,249,rep,name=doubled_metrics,json=doubledMetrics,proto3" json:"doubled_metrics,omitempty"`
 	// Unresponsive members at whose addresses the node has reached another cluster.
 	TakenAddresses []*TakenAddress `protobuf:"bytes,160,rep,name=taken_addresses,json=takenAddresses,proto3" json:"taken_addresses,omitempty"`
 	// For a day after --init-single created the cluster: the object names of the newest backups of a
 	// few older clusters in the bucket.
-	OtherBackups []string `protobuf:"bytes,161,rep,name=other_backups,json=otherBackups,proto3" json:"other_backups,omitempty"`
-	// Absent if the node runs an older release.
-	SelfCheck *SelfCheck `protobuf:"bytes,250,opt,name=self_check,json=selfCheck,proto3" json:"self_check,omitempty"`
+	OtherBackups []string   `protobuf:"bytes,161,rep,name=other_backups,json=otherBackups,proto3" json:"other_backups,omitempty"`
+	SelfCheck    *SelfCheck `protobuf:"bytes,250,opt,name=self_check,json=selfCheck,proto3" json:"self_check,omitempty"`
 	// Whether /-/ready succeeds and the leader responds. Unlike `ready`, this is also true if only some
 	// tenants are refused.
 	Serves bool `protobuf:"varint,251,opt,name=serves,proto3" json:"serves,omitempty"`
@@ -3702,8 +3698,8 @@ type Gap struct {
 	// When the store detected the latest loss in this gap, by its own clock; 0 if unknown or after a
 	// power failure.
 	NoticedMs int64 `protobuf:"varint,8,opt,name=noticed_ms,json=noticedMs,proto3" json:"noticed_ms,omitempty"`
-	// The gap needs no repair, and is reported only for Tenant.bucket_losses: its samples are past their
-	// retention, or the store has fetched all that survived a power cut. Both require cluster version 6.
+	// The gap needs no repair, and is reported only for Tenant.bucket_losses: its samples are past their retention, or
+	// the store has fetched all that survived a power cut.
 	Expired       bool `protobuf:"varint,9,opt,name=expired,proto3" json:"expired,omitempty"`
 	Fetched       bool `protobuf:"varint,10,opt,name=fetched,proto3" json:"fetched,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3882,8 +3878,8 @@ type MissedStore struct {
 	Store []byte `protobuf:"bytes,1,opt,name=store,proto3" json:"store,omitempty"`
 	// Number of minutes with missing samples.
 	Minutes int64 `protobuf:"varint,2,opt,name=minutes,proto3" json:"minutes,omitempty"`
-	// The overall range of the samples' timestamps, and the period in which they were written, in Unix
-	// milliseconds. They serve a store that cannot reach the reporting node. Older releases send 0.
+	// The overall range of the samples' timestamps, and the period in which they were written, in Unix milliseconds.
+	// They serve a store that cannot reach the reporting node.
 	MinTime       int64 `protobuf:"varint,3,opt,name=min_time,json=minTime,proto3" json:"min_time,omitempty"`
 	MaxTime       int64 `protobuf:"varint,4,opt,name=max_time,json=maxTime,proto3" json:"max_time,omitempty"`
 	WrittenFrom   int64 `protobuf:"varint,5,opt,name=written_from,json=writtenFrom,proto3" json:"written_from,omitempty"`
@@ -4203,15 +4199,9 @@ type KeptStore struct {
 	Store uint32                 `protobuf:"varint,1,opt,name=store,proto3" json:"store,omitempty"`
 	// The revision at which the node became its custodian.
 	Custody uint64 `protobuf:"varint,2,opt,name=custody,proto3" json:"custody,omitempty"`
-	// The node is missing samples written before this time, in Unix milliseconds; 0 if it has all of
-	// them.
-	LacksBeforeMs int64 `protobuf:"varint,3,opt,name=lacks_before_ms,json=lacksBeforeMs,proto3" json:"lacks_before_ms,omitempty"`
-	// The node may be missing other samples of existing tenants, because a block is damaged or some
-	// data has not been fetched yet.
-	Lossy bool `protobuf:"varint,4,opt,name=lossy,proto3" json:"lossy,omitempty"`
-	// The gaps of the node's copy. lacks_before_ms and lossy summarise them for older releases.
+	// The gaps of the node's copy.
 	Gaps []*Gap `protobuf:"bytes,5,rep,name=gaps,proto3" json:"gaps,omitempty"`
-	// False if the node's release does not report the gaps.
+	// Always true; a remnant for 0.9.0.
 	ReportsGaps   bool `protobuf:"varint,6,opt,name=reports_gaps,json=reportsGaps,proto3" json:"reports_gaps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4259,20 +4249,6 @@ func (x *KeptStore) GetCustody() uint64 {
 		return x.Custody
 	}
 	return 0
-}
-
-func (x *KeptStore) GetLacksBeforeMs() int64 {
-	if x != nil {
-		return x.LacksBeforeMs
-	}
-	return 0
-}
-
-func (x *KeptStore) GetLossy() bool {
-	if x != nil {
-		return x.Lossy
-	}
-	return false
 }
 
 func (x *KeptStore) GetGaps() []*Gap {
@@ -5114,10 +5090,9 @@ type PingRequest struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId          string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	ClusterIncarnation uint64                 `protobuf:"varint,30,opt,name=cluster_incarnation,json=clusterIncarnation,proto3" json:"cluster_incarnation,omitempty"`
-	// Absent if the node runs an older release.
-	Condition     *Condition `protobuf:"bytes,40,opt,name=condition,proto3" json:"condition,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Condition          *Condition             `protobuf:"bytes,40,opt,name=condition,proto3" json:"condition,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *PingRequest) Reset() {
@@ -5177,10 +5152,9 @@ type PingResponse struct {
 	Incarnation        uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	ClusterId          string                 `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	ClusterIncarnation uint64                 `protobuf:"varint,30,opt,name=cluster_incarnation,json=clusterIncarnation,proto3" json:"cluster_incarnation,omitempty"`
-	// Absent if the node runs an older release.
-	Condition     *Condition `protobuf:"bytes,40,opt,name=condition,proto3" json:"condition,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Condition          *Condition             `protobuf:"bytes,40,opt,name=condition,proto3" json:"condition,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *PingResponse) Reset() {
@@ -5675,7 +5649,7 @@ type JoinRequest struct {
 	HeldIncarnation   uint64 `protobuf:"varint,36,opt,name=held_incarnation,json=heldIncarnation,proto3" json:"held_incarnation,omitempty"`
 	HeldRevision      uint64 `protobuf:"varint,37,opt,name=held_revision,json=heldRevision,proto3" json:"held_revision,omitempty"`
 	ResetControlState bool   `protobuf:"varint,38,opt,name=reset_control_state,json=resetControlState,proto3" json:"reset_control_state,omitempty"`
-	// Range of cluster versions that the binary supports; 0 means only version 1.
+	// Range of cluster versions that the binary supports.
 	ClusterVersionMin uint32 `protobuf:"varint,50,opt,name=cluster_version_min,json=clusterVersionMin,proto3" json:"cluster_version_min,omitempty"`
 	ClusterVersionMax uint32 `protobuf:"varint,51,opt,name=cluster_version_max,json=clusterVersionMax,proto3" json:"cluster_version_max,omitempty"`
 	unknownFields     protoimpl.UnknownFields
@@ -6658,14 +6632,12 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\ano_vote\x18\x05 \x01(\bR\x06noVote\x12\x19\n" +
 	"\bstore_id\x18\x06 \x01(\fR\astoreId\x12\x18\n" +
 	"\astarted\x18\a \x01(\x04R\astarted\x12'\n" +
-	"\x0fstarted_process\x18\b \x01(\x04R\x0estartedProcess\"\xc8\x01\n" +
+	"\x0fstarted_process\x18\b \x01(\x04R\x0estartedProcess\"\x96\x01\n" +
 	"\tKeptStore\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\rR\x05store\x12\x18\n" +
-	"\acustody\x18\x02 \x01(\x04R\acustody\x12&\n" +
-	"\x0flacks_before_ms\x18\x03 \x01(\x03R\rlacksBeforeMs\x12\x14\n" +
-	"\x05lossy\x18\x04 \x01(\bR\x05lossy\x12*\n" +
+	"\acustody\x18\x02 \x01(\x04R\acustody\x12*\n" +
 	"\x04gaps\x18\x05 \x03(\v2\x16.muster.cluster.v1.GapR\x04gaps\x12!\n" +
-	"\freports_gaps\x18\x06 \x01(\bR\vreportsGaps\"\xa8\x01\n" +
+	"\freports_gaps\x18\x06 \x01(\bR\vreportsGapsJ\x04\b\x03\x10\x04J\x04\b\x04\x10\x05\"\xa8\x01\n" +
 	"\fTokenRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\x04R\x06tenant\x12\x12\n" +
 	"\x04rate\x18\x02 \x01(\x04R\x04rate\x12\x14\n" +

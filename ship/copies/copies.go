@@ -6,7 +6,6 @@
 //	retention                      needs MayDelete, and no suspicion
 //	drop for disk space            needs Uploaded, and neither a doubt nor a suspicion
 //	removal of the node            needs HasCopy; other blocks are copied to another node
-//	expiry of an adopted block     waits while MustKeep
 //
 // Merges and erasures replace blocks, and a tenant's deletion removes them regardless.
 //
@@ -20,12 +19,9 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
-	"github.com/muster-metrics/muster/cluster/state"
-	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/holdings"
 	"github.com/muster-metrics/muster/tsdb"
-	"github.com/muster-metrics/muster/tsdb/adopted"
 )
 
 // KeepAfterUpload is how long a block stays on local disk after its upload, regardless of retention. Thanos' Store
@@ -35,7 +31,6 @@ const KeepAfterUpload = time.Hour
 
 // A Node provides the facts and components that change, or are built after the storage.
 type Node interface {
-	State() *state.State
 	Shipper() *ship.Shipper
 	// IsSuspected reports whether a live member suspects a tenant's block in a time range, whose end is exclusive.
 	IsSuspected(tenant string, mint, maxt int64) bool
@@ -48,7 +43,7 @@ type Clock interface {
 	DeletionTime() time.Time
 }
 
-// Copies implements tsdb.Bucket, adopted.Bucket and decommission.Bucket. It is safe for concurrent use.
+// Copies implements tsdb.Bucket and decommission.Bucket. It is safe for concurrent use.
 type Copies struct {
 	ledger   *ship.Ledger
 	objects  *ship.MonitoredBucket
@@ -96,21 +91,6 @@ func (c *Copies) Doubted() bool { return c.ledger.Doubted() }
 // Suspected reports whether the bucket's copy of a time range may be damaged.
 func (c *Copies) Suspected(key tsdb.Key, mint, maxt int64) bool {
 	return c.node.IsSuspected(key.Tenant, mint, maxt)
-}
-
-// MustShip reports whether this node must upload a tenant's blocks that it has taken over from another
-// node's store. That is the case unless the original node has uploaded them, or is still a member and
-// will upload them.
-func (c *Copies) MustShip(id adopted.StoreID, key tsdb.Key) bool {
-	st := c.node.State()
-	s := st.StoreByID(id[:])
-	return s != nil && !s.GetInBucket() && st.Holder(ring.Store(s.GetNumber())) == nil &&
-		st.TenantWithData(key.Tenant).GetIncarnation() == key.Incarnation
-}
-
-// MustKeep reports whether an adopted block must stay, because this node uploads it and the bucket cannot replace it yet.
-func (c *Copies) MustKeep(id adopted.StoreID, key tsdb.Key, block ulid.ULID) bool {
-	return c.MustShip(id, key) && !c.MayDelete(key, block)
 }
 
 // Ship uploads the blocks that are missing from the bucket, and verifies them.

@@ -1,11 +1,6 @@
 package layout
 
 import (
-	"context"
-	"os"
-	"path/filepath"
-
-	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/muster-metrics/muster/cluster/state"
@@ -45,11 +40,8 @@ func (t ImportTarget) Source() Source {
 }
 
 // BlocksIn returns the readable blocks that overlap a window.
-func (s Source) BlocksIn(w Window) (blocks []blockdir.Block) {
-	for _, dir := range s.Dirs() {
-		more, _ := tsdb.BlocksWithin(dir, w.MinTime, w.MaxTime-1)
-		blocks = append(blocks, more...)
-	}
+func (s Source) BlocksIn(w Window) []blockdir.Block {
+	blocks, _ := tsdb.BlocksWithin(s.Dir, w.MinTime, w.MaxTime-1)
 	return blocks
 }
 
@@ -59,7 +51,7 @@ func (s Source) LabelsFor(f exported.Form) labels.Labels {
 	return labels.NewBuilder(s.Labels).Set(s.ReplicaLabel, replica).Labels()
 }
 
-// Source describes the local directories from which one tenant's blocks are uploaded.
+// Source describes the local directory from which one tenant's blocks are uploaded.
 type Source struct {
 	Tenant      string
 	Incarnation uint64
@@ -70,37 +62,6 @@ type Source struct {
 	Labels labels.Labels
 	// ReplicaLabel is the name of the label whose value is the cluster's ID.
 	ReplicaLabel string
-	// Adopted lists additional directories with blocks of this tenant that were taken over from
-	// nodes that have left the cluster. These blocks are uploaded too.
-	Adopted []AdoptedDir
-}
-
-// AdoptedDir is a directory of blocks that this node took over from a node that has left the
-// cluster.
-type AdoptedDir struct {
-	Dir string
-	// Check verifies the integrity of a block in this directory, instead of Config.Check. Required.
-	Check func(context.Context, ulid.ULID) error
-}
-
-// AdoptedDir returns the directory that contains a block taken over from a former node, or nil if
-// the block is this node's own.
-func (s Source) AdoptedDir(id ulid.ULID) *AdoptedDir {
-	for i, a := range s.Adopted {
-		if _, err := os.Stat(filepath.Join(a.Dir, id.String())); err == nil {
-			return &s.Adopted[i]
-		}
-	}
-	return nil
-}
-
-// Dirs returns all local directories that contain the tenant's blocks.
-func (s Source) Dirs() []string {
-	dirs := []string{s.Dir}
-	for _, a := range s.Adopted {
-		dirs = append(dirs, a.Dir)
-	}
-	return dirs
 }
 
 // Key returns the tenant and its incarnation.

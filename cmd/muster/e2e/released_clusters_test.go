@@ -93,7 +93,7 @@ func TestAKilledClusterOfEachReleaseOpens(t *testing.T) {
 
 func (b *bed) checkAdoptedBlocksAreCopied(*rollout.Inventory) {
 	testkit.Until(b.t, "no member keeps the blocks of a removed node", func() bool {
-		kept, err := filepath.Glob(filepath.Join(b.dir, "n[123]", "adopted", "*", "*", "*", "meta.json"))
+		kept, err := filepath.Glob(filepath.Join(b.dir, "n[123]", "adopted", "*"))
 		return err == nil && len(kept) == 0
 	})
 }

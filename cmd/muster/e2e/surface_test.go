@@ -48,15 +48,25 @@ func TestNothingThatWasReleasedIsMissing(t *testing.T) {
 		files, err := filepath.Glob(filepath.Join(releasedIn, "*.surface"))
 		require.NoError(t, err)
 		require.NotEmpty(t, files)
+		unreleased, _, _ := strings.Cut(strings.SplitN(readDoc(t, "CHANGELOG.md"), "\n## ", 2)[1], "\n## ")
+		_, removed, _ := strings.Cut(unreleased, "**Removed**")
+		removed, _, _ = strings.Cut(removed, "\n**")
 		for _, file := range files {
 			lines := strings.Split(strings.TrimSpace(readText(t, file)), "\n")
 			require.Greater(t, len(lines), 1000, file)
 			for _, line := range lines {
-				if !have[line] {
-					t.Errorf("%s was released with %q, which is missing here: whoever relies on it would be broken", strings.TrimSuffix(filepath.Base(file), ".surface"), line)
+				if !have[line] && !isListedAsRemoved(line, removed) {
+					t.Errorf("%s was released with %q, which is missing here: restore it, or list it under **Removed** in the changelog", strings.TrimSuffix(filepath.Base(file), ".surface"), line)
 				}
 			}
 		}
+	})
+}
+
+// isListedAsRemoved reports whether a text has the whole name of a line's command, service or metric in backquotes.
+func isListedAsRemoved(line, text string) bool {
+	return slices.ContainsFunc(regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(text, -1), func(name []string) bool {
+		return regexp.MustCompile(" " + regexp.QuoteMeta(name[1]) + `($|[ /{])`).MatchString(line)
 	})
 }
 

@@ -30,9 +30,6 @@ func (n *Node) Close() error {
 	if n.TSDB != nil {
 		errs = append(errs, n.TSDB.Close())
 	}
-	if n.Adopted != nil {
-		errs = append(errs, n.Adopted.Close())
-	}
 	if n.blocks != nil {
 		n.blocks.Close()
 	}

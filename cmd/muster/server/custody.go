@@ -6,21 +6,21 @@ import (
 	"github.com/muster-metrics/muster/cluster/decommission"
 )
 
-// newCustody builds two components: the evacuator, which moves this node's data elsewhere when the
-// node is removed, and the custodian, which serves the blocks that this node has taken over from
-// removed nodes.
+// newCustody builds the evacuator, which moves this node's data elsewhere when the node is removed, and the custodian,
+// which migrates the blocks in adopted/.
 func (n *Node) newCustody() {
 	log := n.component("custody")
-	n.Custodian = decommission.NewCustodian(n.Adopted, decommission.CustodianConfig{
-		Store:    n.DataDir.StoreID,
-		State:    n.Cluster.State,
-		Propose:  n.Cluster.Propose,
-		Current:  n.StateConfirmed.Load,
-		DiskFull: n.TSDB.DiskFull,
-		Health:   n.Cluster.Health,
-		Now:      n.Cluster.EarliestTime,
-		Every:    n.cfg.Timing.Interval(10 * time.Second),
-		Log:      log,
+	n.Custodian = decommission.NewCustodian(decommission.CustodianConfig{
+		Dir:     n.DataDir.Join("adopted"),
+		Store:   n.DataDir.StoreID,
+		Data:    n.TSDB,
+		State:   n.Cluster.State,
+		Propose: n.Cluster.Propose,
+		Current: n.StateConfirmed.Load,
+		Health:  n.Cluster.Health,
+		Now:     n.Cluster.EarliestTime,
+		Every:   n.cfg.Timing.Interval(10 * time.Second),
+		Log:     log,
 	})
 	cfg := decommission.EvacuatorConfig{
 		Node:      n.cfg.Name,
@@ -30,7 +30,6 @@ func (n *Node) newCustody() {
 		Announced: n.ingest.Announced,
 		Current:   n.StateConfirmed.Load,
 		Data:      n.TSDB,
-		Adopted:   n.Adopted,
 		Every:     n.cfg.Timing.Round,
 		Log:       log,
 	}

@@ -17,7 +17,7 @@ const maxReported = 5
 
 // reportDamage adds damaged blocks, and tenants that failed to open, to a heartbeat.
 func (r *localReport) reportDamage(out *clusterpb.Report) {
-	damaged := append(r.db.DamagedBlocks(), r.adopted.DamagedBlocks()...)
+	damaged := r.db.DamagedBlocks()
 	out.DamagedBlocksTotal = int64(len(damaged))
 	for _, b := range damaged[:min(len(damaged), maxReported)] {
 		out.DamagedBlocks = append(out.DamagedBlocks, &clusterpb.DamagedBlock{

@@ -22,7 +22,7 @@ func (n *Node) newSeriesEraser() *deletedseries.Eraser {
 		Config: n.deletedSeriesConfig(),
 		Storage: tsdb.Eraser{
 			DB:      n.TSDB,
-			Adopted: n.Adopted.Erase,
+			Adopted: n.Custodian.Erased,
 		},
 	}
 }

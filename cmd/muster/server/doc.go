@@ -6,7 +6,7 @@
 // configuration that Raft replicates, but only after New has returned.
 //
 //	data directory
-//	storage      one TSDB per tenant, and adopted blocks, which older releases kept for removed nodes
+//	storage      one TSDB per tenant
 //	bucket       the components that exist only with object storage, which a Bucket owns
 //	cluster      membership and the control state, served on the member port
 //	entry        creates or joins a cluster as the flags specify

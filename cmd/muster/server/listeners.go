@@ -85,8 +85,7 @@ func (n *Node) newMemberServer() *grpc.Server {
 	n.Cluster.RegisterControl(s)
 	n.ingest.RegisterReplication(s)
 	n.reader.Register(s)
-	n.Custodian.Register(s)
-	repair.NewServer(n.Cluster.State, n.TSDB, n.watermarks, n.missed, n.Adopted).WithBucket(n.shippedRanges().ServedFrom).Register(s)
+	repair.NewServer(n.Cluster.State, n.TSDB, n.watermarks, n.missed, n.Custodian.Kept).WithBucket(n.shippedRanges().ServedFrom).Register(s)
 	n.members.Register(s)
 	return s
 }

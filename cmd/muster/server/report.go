@@ -24,7 +24,6 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/tsdb"
-	"github.com/muster-metrics/muster/tsdb/adopted"
 	"github.com/muster-metrics/muster/tsdb/durable"
 	"github.com/muster-metrics/muster/tsdb/oslimit"
 	"github.com/muster-metrics/muster/tsdb/throttle"
@@ -48,7 +47,6 @@ type localReport struct {
 	db       *tsdb.DB
 	throttle *throttle.Governor
 	dropper  *tenantdata.Dropper
-	adopted  *adopted.Stores
 	bucket   *Bucket // nil if no bucket is configured
 
 	custodian  *decommission.Custodian
@@ -80,7 +78,6 @@ func (n *Node) connectReport() {
 		dir:         n.DataDir,
 		limits:      n.processLimits,
 		db:          n.TSDB,
-		adopted:     n.Adopted,
 		bucket:      n.Bucket,
 		custodian:   n.Custodian,
 		evacuator:   n.Evacuator,

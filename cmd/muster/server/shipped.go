@@ -5,7 +5,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cmd/muster/server/tenantdata"
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/claim"
@@ -18,7 +17,6 @@ import (
 // copiesNode implements copies.Node and copies.Clock.
 type copiesNode struct{ n *Node }
 
-func (c copiesNode) State() *state.State     { return c.n.Cluster.State() }
 func (c copiesNode) Shipper() *ship.Shipper  { return c.n.Bucket.Shipper }
 func (c copiesNode) Now() time.Time          { return c.n.now() }
 func (c copiesNode) DeletionTime() time.Time { return c.n.deletionTime() }
@@ -29,7 +27,7 @@ func (c copiesNode) IsSuspected(tenant string, mint, maxt int64) bool {
 
 // shippedRanges returns the time ranges of this node's storage that are in the bucket.
 func (n *Node) shippedRanges() copies.Ranges {
-	ranges := copies.Ranges{DB: n.TSDB, Adopted: n.Adopted}
+	ranges := copies.Ranges{DB: n.TSDB}
 	if n.Bucket != nil {
 		ranges.Copies = n.Bucket.copies
 	}
@@ -42,7 +40,7 @@ func (n *Node) shippedTenants() []layout.Source {
 	if !n.StateConfirmed.Load() {
 		return nil
 	}
-	return tenantdata.Sources(n.Cluster.State(), n.TSDB, n.Adopted)
+	return tenantdata.Sources(n.Cluster.State(), n.TSDB)
 }
 
 // confirmUpload checks with the leader that a tenant's blocks may be uploaded.

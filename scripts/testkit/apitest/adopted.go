@@ -1,6 +1,7 @@
 package apitest
 
 import (
+	"encoding/hex"
 	"os"
 	"path/filepath"
 	"testing"
@@ -8,23 +9,33 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/tsdb"
-	"github.com/muster-metrics/muster/tsdb/adopted"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// WriteAdopted creates a fixture of the adopted/ directory, in which older releases kept the blocks
-// that they took over from a removed node. It copies the given blocks there, and lists them under
-// the first tenant of the manifest (seal.json).
-func WriteAdopted(t testing.TB, dir string, id adopted.StoreID, seal adopted.Seal, blocks ...blockdir.Block) {
+// Adopted is one tenant of a departed node's store, as releases before 0.4.0 kept it on a custodian.
+type Adopted struct {
+	Store []byte
+	// Custody is the revision at which the node became the custodian.
+	Custody uint64
+	Key     tsdb.Key
+	Blocks  []blockdir.Block
+	// Gaps are the tenant's gaps, and Fetching the gaps of an unfinished rebuild.
+	Gaps, Fetching []tsdb.Gap
+}
+
+// Write copies the store into the directory adopted/ at dir, and returns the store's directory.
+func (a Adopted) Write(t testing.TB, dir string) string {
 	t.Helper()
-	dir = filepath.Join(dir, id.String())
+	dir = filepath.Join(dir, hex.EncodeToString(a.Store))
 	require.NoError(t, os.MkdirAll(dir, 0o700))
-	for _, b := range blocks {
-		tenant := &seal.Tenants[0]
-		key := tsdb.Key{Tenant: tenant.Tenant, Incarnation: tenant.Incarnation}
-		require.NoError(t, os.CopyFS(filepath.Join(dir, key.String(), b.ULID.String()), os.DirFS(b.Dir)))
-		tenant.Blocks = append(tenant.Blocks, adopted.SealedBlock{ULID: b.ULID, Mint: b.MinTime, Maxt: b.MaxTime})
+	var blocks []map[string]any
+	for _, b := range a.Blocks {
+		require.NoError(t, os.CopyFS(filepath.Join(dir, a.Key.String(), b.ULID.String()), os.DirFS(b.Dir)))
+		blocks = append(blocks, map[string]any{"ulid": b.ULID, "mint": b.MinTime, "maxt": b.MaxTime})
 	}
+	tenant := map[string]any{"tenant": a.Key.Tenant, "incarnation": a.Key.Incarnation, "blocks": blocks, "gaps": a.Gaps}
+	seal := map[string]any{"custody": a.Custody, "fetching": a.Fetching, "tenants": []any{tenant}}
 	require.NoError(t, durable.WriteJSON(filepath.Join(dir, "seal.json"), seal))
+	return dir
 }

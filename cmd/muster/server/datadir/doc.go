@@ -22,5 +22,5 @@
 //   - holdings.json: the last start or stop (running), the outages of all members (Begin, End), and per tenant key
 //     the end of the expired blocks; tagged is absent up to release 0.7.0
 //   - uploaders.json: the members' last 4,096 uploaders (tagged), and the period of their untagged IDs
-//   - adopted/<store>/seal.json: the adopted store's tenants, with their blocks and gaps
+//   - adopted/<store>/: see cluster/decommission/adopted.go
 package datadir

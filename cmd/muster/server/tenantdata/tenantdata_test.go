@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/oklog/ulid/v2"
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cluster/consensus"
@@ -15,13 +14,11 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/tsdb"
-	"github.com/muster-metrics/muster/tsdb/adopted"
 )
 
-// fakeData stands in for the TSDB and for the storage of blocks taken over from removed nodes.
+// fakeData stands in for the TSDB.
 type fakeData struct {
 	keys, removed []tsdb.Key
-	folders       []adopted.Folder
 }
 
 func (d *fakeData) Keys() []tsdb.Key            { return d.keys }
@@ -30,8 +27,6 @@ func (d *fakeData) Path(k tsdb.Key) string      { return k.Tenant }
 func (d *fakeData) SetTenants(_ []tsdb.Settings, gone []tsdb.Key) {
 	d.removed = append(d.removed, gone...)
 }
-func (d *fakeData) FoldersToShip() []adopted.Folder                             { return d.folders }
-func (d *fakeData) CheckBlock(context.Context, adopted.Folder, ulid.ULID) error { return nil }
 
 // fakeCluster wraps a test control state and runs a test-supplied function when Barrier is called.
 type fakeCluster struct {
@@ -144,14 +139,12 @@ func TestSourcesAreTheTenantsWithData(t *testing.T) {
 	c.deleteNow("deleted")
 	c.deleteNow("replaced")
 	c.create("replaced")
-	data := &fakeData{keys: []tsdb.Key{live, restorable, deleted, replaced}, folders: []adopted.Folder{{Store: statetest.StoreID("n2"), Key: live}}}
-	sources := Sources(c.State(), data, data)
+	data := &fakeData{keys: []tsdb.Key{live, restorable, deleted, replaced}}
+	sources := Sources(c.State(), data)
 	require.Len(t, sources, 2)
 	tenant, replica := c.State().Settings().GetTenantLabel(), c.State().Settings().GetReplicaLabel()
 	require.Equal(t, map[string]string{tenant: "live", replica: c.State().Cluster().GetId()}, sources[0].Labels.Map())
-	require.Len(t, sources[0].Adopted, 1)
 	require.Equal(t, "restorable", sources[1].Tenant)
-	require.Empty(t, sources[1].Adopted)
 }
 
 func TestUploadsFollowTheIncarnation(t *testing.T) {

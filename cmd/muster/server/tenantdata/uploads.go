@@ -5,14 +5,12 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/muster-metrics/muster/cluster/consensus"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/tsdb"
-	"github.com/muster-metrics/muster/tsdb/adopted"
 )
 
 // Cluster is the part of cluster.Node that ConfirmUpload uses.
@@ -50,24 +48,11 @@ type OpenTenants interface {
 	Path(tsdb.Key) string
 }
 
-// AdoptedStores is the part of adopted.Stores that Sources uses.
-type AdoptedStores interface {
-	FoldersToShip() []adopted.Folder
-	CheckBlock(context.Context, adopted.Folder, ulid.ULID) error
-}
-
 // Sources returns the tenants whose blocks this node ships, with their external labels. Deleted tenants
 // that can still be restored are included. The replica label holds the cluster's ID, so that Thanos
 // treats each tenant as one Prometheus server, and keeps clusters that share a bucket apart.
-func Sources(st *state.State, db OpenTenants, stores AdoptedStores) []layout.Source {
+func Sources(st *state.State, db OpenTenants) []layout.Source {
 	settings := st.Settings()
-	adoptedDirs := map[tsdb.Key][]layout.AdoptedDir{}
-	for _, f := range stores.FoldersToShip() {
-		adoptedDirs[f.Key] = append(adoptedDirs[f.Key], layout.AdoptedDir{
-			Dir:   f.Dir,
-			Check: func(ctx context.Context, id ulid.ULID) error { return stores.CheckBlock(ctx, f, id) },
-		})
-	}
 	var out []layout.Source
 	for _, key := range db.Keys() {
 		if t := st.TenantWithData(key.Tenant); t == nil || t.GetIncarnation() != key.Incarnation {
@@ -75,8 +60,8 @@ func Sources(st *state.State, db OpenTenants, stores AdoptedStores) []layout.Sou
 		}
 		out = append(out, layout.Source{
 			Tenant: key.Tenant, Incarnation: key.Incarnation, Dir: db.Path(key),
-			Labels:  labels.FromStrings(settings.GetTenantLabel(), key.Tenant, settings.GetReplicaLabel(), st.Cluster().GetId()),
-			Adopted: adoptedDirs[key], ReplicaLabel: settings.GetReplicaLabel(),
+			Labels:       labels.FromStrings(settings.GetTenantLabel(), key.Tenant, settings.GetReplicaLabel(), st.Cluster().GetId()),
+			ReplicaLabel: settings.GetReplicaLabel(),
 		})
 	}
 	return out

@@ -5,23 +5,17 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
-	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 	"github.com/muster-metrics/muster/tsdb"
-	"github.com/muster-metrics/muster/tsdb/adopted"
 )
 
 func (b *testCluster) emptied() bool { return b.State().Store(3).GetEmptied() != 0 }
@@ -125,15 +119,16 @@ func TestNoBackfillIsNeededIfTheBucketIsEnough(t *testing.T) {
 
 func TestARemovalWaitsForTheUploadAndTheBackfillOfAdoptedBlocks(t *testing.T) {
 	onCluster(t, func(t *testing.T, b *testCluster) {
-		blocks := b.handOver(b.nodes["n2"], b.nodes["n3"])
+		b.handOver(b.nodes["n2"], b.nodes["n3"])
+		require.NoError(t, b.nodes["n3"].custodian.Open(t.Context()))
 		b.Apply(&clusterpb.EmptyStore{Store: 2}, &clusterpb.RemoveMember{Name: "n2"})
-		bucket := &fakeBucket{safe: true, lacks: blocks[0].ULID}
+		bucket := &fakeBucket{}
 		b.cfg.Bucket = bucket
 		b.leaver = NewEvacuator(b.cfg)
 		b.remove()
 		b.leaver.step(t.Context())
-		require.Contains(t, b.progress(), "1 blocks are not in the bucket, block "+bucket.lacks.String())
-		*bucket = fakeBucket{safe: true}
+		require.Contains(t, b.progress(), "blocks are not in the bucket")
+		bucket.safe = true
 		b.leaver.step(t.Context())
 		require.Contains(t, b.progress(), "the copying of the blocks that it keeps for n2")
 		b.Apply(&clusterpb.SetCustodians{Store: 2, Were: []uint32{3}})
@@ -157,66 +152,5 @@ func TestARemovedNodeReportsNoFailure(t *testing.T) {
 		b.leaver.step(t.Context())
 		require.True(t, b.emptied(), b.progress())
 		require.Empty(t, log.String())
-	})
-}
-
-func TestBlocksOfOlderReleasesAreRefused(t *testing.T) {
-	onCluster(t, func(t *testing.T, b *testCluster) {
-		client := peerpb.NewCustodyClient(b.nodes["n2"].Conn())
-		stream, err := client.Hand(t.Context())
-		require.NoError(t, err)
-		_, handErr := stream.Recv()
-		_, sealErr := client.Seal(t.Context(), &peerpb.SealRequest{Store: b.nodes["n3"].ID[:]})
-		for _, err := range []error{handErr, sealErr} {
-			require.Equal(t, codes.FailedPrecondition, status.Code(err))
-			require.ErrorContains(t, err, "upgrade all nodes")
-		}
-	})
-}
-
-func TestACancelledRemovalEndsTheCustody(t *testing.T) {
-	onCluster(t, func(t *testing.T, b *testCluster) {
-		taker := b.nodes["n2"].taker
-		b.handOver(b.nodes["n3"], b.nodes["n2"])
-		require.Len(t, taker.Answering(), 1)
-		b.Apply(&clusterpb.BeginRemoval{Name: "n3", Cancel: true})
-		require.Empty(t, taker.Answering())
-		for _, current := range []bool{false, true} { // blocks received from another node may be removed only once a leader has confirmed the control state, because an unconfirmed state may predate their transfer
-			taker.cfg.Current = func() bool { return current }
-			require.NoError(t, taker.RemoveExpired(t.Context()))
-			require.Equal(t, current, len(taker.StoreIDs()) == 0)
-		}
-	})
-}
-
-// An upgrade interrupted a leaving node while it was transferring its blocks to another node, before
-// it sent the final block list. The removal continues without the receiving node.
-func TestAnUnfinishedTransferIsGivenUp(t *testing.T) {
-	onCluster(t, func(t *testing.T, b *testCluster) {
-		n2, n3 := b.nodes["n2"], b.nodes["n3"]
-		b.handOver(n3, n2)
-		dir := filepath.Join(n2.dir, "adopted", adopted.StoreID(n3.ID).String())
-		require.NoError(t, os.Remove(filepath.Join(dir, "seal.json")))
-		require.NoError(t, n2.adopted.Open())
-		require.Empty(t, n2.taker.Answering())
-		for range 2 {
-			require.NoError(t, n2.taker.RemoveExpired(t.Context()))
-		}
-		require.Empty(t, b.State().StoresKeptBy(2))
-		require.NoDirExists(t, dir)
-		b.leaver.step(t.Context())
-		require.True(t, b.emptied(), b.progress())
-	})
-}
-
-func TestTheBlocksOfADeletedTenantAreRemoved(t *testing.T) {
-	onCluster(t, func(t *testing.T, b *testCluster) {
-		n2, n3 := b.nodes["n2"], b.nodes["n3"]
-		b.handOver(n3, n2)
-		require.NoError(t, n2.taker.RemoveExpired(t.Context()))
-		require.NotEmpty(t, n2.adopted.Blocks(n3.ID, b.key))
-		b.Apply(&clusterpb.DeleteTenant{Id: "acme"})
-		require.NoError(t, n2.taker.RemoveExpired(t.Context()))
-		require.Empty(t, n2.adopted.Blocks(n3.ID, b.key))
 	})
 }

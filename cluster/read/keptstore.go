@@ -1,0 +1,42 @@
+package read
+
+import (
+	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/tsdb"
+)
+
+// A KeptStore describes one tenant in a departed node's store, whose blocks this node has added to its own tenant.
+type KeptStore struct {
+	ID []byte
+	// Custody is the revision at which this node became the store's custodian.
+	Custody uint64
+	// Opened is false until this node has tried to add the blocks.
+	Opened bool
+	// Gaps are the times that the departed store lacked, and the times of the blocks that were not added.
+	Gaps []tsdb.Gap
+	// NoticedBefore is the Gap.Noticed of this node's last loss before it added the first block.
+	NoticedBefore int64
+}
+
+// Status returns the departed store's status, given that of this node's own tenant. A later loss of this node may
+// include the added blocks, unless a power cut has caused it.
+func (k KeptStore) Status(own tsdb.Status) tsdb.Status {
+	status := tsdb.Status{Replayed: k.Opened && own.Replayed, Gaps: k.Gaps}
+	for _, g := range own.Gaps {
+		if !g.PowerCut && g.Noticed > k.NoticedBefore {
+			status.Gaps = tsdb.AddGap(status.Gaps, g)
+		}
+	}
+	return status
+}
+
+// Answer returns Status as the message that members exchange.
+func (k KeptStore) Answer(own tsdb.Status) *peerpb.StoreAnswer {
+	out := StoreAnswer(k.ID, k.Status(own))
+	out.Custody = k.Custody
+	return out
+}
+
+// KeptStores returns a tenant's KeptStore for each departed store that this node keeps. Call it before the tenant is
+// opened for a read, because a block that is added afterwards must count as a gap.
+type KeptStores func(tsdb.Key) []KeptStore
