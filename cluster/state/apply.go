@@ -201,10 +201,16 @@ func (e *edit) expect(what, name string, version uint64) *clusterpb.Refusal {
 }
 
 // addHash adds a new object's hash to the state's hash.
-func addHash[M object](e *edit, k kind, m M) { e.next.objectsHash += objectHash(k, m) }
+func addHash[M object](e *edit, k kind, m M) {
+	e.next.objectsHash += objectHash(k, m)
+	e.next.textsHash += textHash(k, m)
+}
 
 // subtractHash subtracts a removed object's hash from the state's hash.
-func subtractHash[M object](e *edit, k kind, m M) { e.next.objectsHash -= objectHash(k, m) }
+func subtractHash[M object](e *edit, k kind, m M) {
+	e.next.objectsHash -= objectHash(k, m)
+	e.next.textsHash -= textHash(k, m)
+}
 
 // insert adds an object to one of the state's trees, replacing any object with the same key.
 func insert[M object](e *edit, t *iradix.Tree[M], key []byte, k kind, m M) *iradix.Tree[M] {

@@ -13,10 +13,9 @@
 // records an event that describes the change.
 //
 // Members compare their states by State.Hash, the sum of the hashes of all encoded objects and of
-// the revision. The objects include events and recorded request results, with their refusal
-// messages. Everything that Apply accepts and every text that it writes is therefore part of the
-// state, and old and new releases must produce the same bytes during an upgrade. Such texts cannot
-// be reworded without a new cluster version, and new behaviour needs a Feature.
+// the revision. Old and new releases must therefore produce the same bytes during an upgrade, and new
+// behaviour needs a Feature. Before cluster version 11 the hash also covers events and the texts of
+// refusals, so these cannot be reworded while ServedVersion is lower.
 // TestEachReleaseAppliesTheSame replays the logs of earlier releases to check this.
 //
 // The main files are:

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 
 	"github.com/cespare/xxhash/v2"
+
+	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
 // kind identifies an object's type. It is hashed as one byte before the object's encoding, so that
@@ -47,4 +49,20 @@ func objectHash[M object](k kind, m M) uint64 {
 		buf = buf[:9]
 	}
 	return xxhash.Sum64(buf)
+}
+
+// textHash returns the part of an object's hash that depends on a release's wording. That is all of an event's hash,
+// because the events' sizes decide how many of them are retained.
+func textHash[M object](k kind, m M) uint64 {
+	switch m := any(m).(type) {
+	case *clusterpb.Event:
+		return objectHash(k, m)
+	case *clusterpb.Request:
+		if m.GetRefusal() != "" {
+			plain := copyOf(m)
+			plain.Refusal = ""
+			return objectHash(k, m) - objectHash(k, plain)
+		}
+	}
+	return 0
 }

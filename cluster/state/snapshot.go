@@ -18,7 +18,7 @@ import (
 //	tenants, tombstones and purges by tenant ID
 //	rule files by tenant ID and namespace, tokens by ID
 //	events and recorded requests by revision
-//	footer: number of preceding records, State.Hash
+//	footer: number of preceding records, State.checksum
 //
 // Equal states have equal snapshots.
 
@@ -37,7 +37,7 @@ func (s *State) WriteTo(w io.Writer) (int64, error) {
 	out := &recordWriter{w: bufio.NewWriterSize(w, 64<<10)}
 	out.write(&clusterpb.Record{Of: &clusterpb.Record_Header{Header: &clusterpb.SnapshotHeader{Format: snapshotFormat, Revision: s.revision}}})
 	s.records(out.write)
-	out.write(&clusterpb.Record{Of: &clusterpb.Record_Footer{Footer: &clusterpb.SnapshotFooter{Records: out.records, Hash: s.Hash()}}})
+	out.write(&clusterpb.Record{Of: &clusterpb.Record_Footer{Footer: &clusterpb.SnapshotFooter{Records: out.records, Hash: s.checksum()}}})
 	if out.err == nil {
 		out.err = out.w.Flush()
 	}

@@ -185,6 +185,7 @@ func readKeyed[M object](rd *snapshotReader, tree *iradix.Txn[M], k kind, key []
 		return snapshotError("two records of kind %d have one key", k)
 	}
 	rd.next.objectsHash += objectHash(k, m)
+	rd.next.textsHash += textHash(k, m)
 	return nil
 }
 
@@ -230,8 +231,8 @@ func (rd *snapshotReader) finish(f *clusterpb.SnapshotFooter) error {
 	switch {
 	case f.GetRecords() != rd.records:
 		return snapshotError("%d records, the footer counts %d", rd.records, f.GetRecords())
-	case f.GetHash() != s.Hash():
-		return snapshotError("the records have the hash %x, the footer says %x", s.Hash(), f.GetHash())
+	case f.GetHash() != s.checksum():
+		return snapshotError("the records have the hash %x, the footer says %x", s.checksum(), f.GetHash())
 	case (s.cluster == nil) != (s.settings == nil):
 		return snapshotError("a cluster needs settings")
 	case s.requests.Len() != s.answered.Len():

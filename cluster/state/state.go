@@ -17,6 +17,8 @@ type State struct {
 	revision uint64
 	// objectsHash is the sum of the objects' hashes, without the revision.
 	objectsHash uint64
+	// textsHash is the part of objectsHash that depends on the wording of events and refusals.
+	textsHash uint64
 
 	clusterFacts
 	settingsValue
@@ -117,9 +119,16 @@ func EmptyState() *State {
 // before the first.
 func (s *State) Revision() uint64 { return s.revision }
 
-// Hash is the wrapping sum of the hashes of all objects and of the revision. Two nodes
-// with the same revision and different hashes have diverged.
+// Hash identifies the state's content. Two nodes with the same revision and different hashes have diverged.
 func (s *State) Hash() uint64 {
+	if s.Supports(featureUnhashedTexts) {
+		return s.checksum() - s.textsHash
+	}
+	return s.checksum()
+}
+
+// checksum is the wrapping sum of the hashes of all objects and of the revision.
+func (s *State) checksum() uint64 {
 	return s.objectsHash + objectHash(kindHeader, &clusterpb.SnapshotHeader{Revision: s.revision})
 }
 

@@ -1,7 +1,10 @@
 package state
 
 import (
+	"bytes"
 	"testing"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -33,5 +36,28 @@ func TestTheClusterVersionNeverFalls(t *testing.T) {
 	sum := h.state.objectsHash
 	if res := h.apply(&clusterpb.CheckState{}); res.Refusal != nil || !res.Check || h.state.objectsHash != sum {
 		t.Errorf("check: %+v", res)
+	}
+}
+
+// A later release may reword events and refusals, and must still agree with this one.
+func TestTextsLeaveTheHashAtVersion11(t *testing.T) {
+	for _, version := range []uint32{ServedVersion, uint32(featureUnhashedTexts)} {
+		hashWith := func(event, refusal string) uint64 {
+			h := newCluster(t, 1, 1)
+			h.do(&clusterpb.RaiseVersion{Version: version})
+			e := &edit{next: *h.state, rev: h.rev + 1, timeMs: h.now, cmd: &clusterpb.Command{RequestId: make([]byte, RequestIDLen)}}
+			e.setEvent(event, "n1", event)
+			e.recordEvent()
+			e.rememberRequest(0, Invalid("field", "%s", refusal))
+			var snapshot bytes.Buffer
+			_, err := e.next.WriteTo(&snapshot)
+			require.NoError(t, err)
+			restored, err := ReadState(&snapshot)
+			require.NoError(t, err)
+			require.Equal(t, e.next.Hash(), restored.Hash())
+			return e.next.Hash()
+		}
+		require.Equal(t, version > ServedVersion, hashWith("old", "old") == hashWith("new", "old"))
+		require.Equal(t, version > ServedVersion, hashWith("old", "old") == hashWith("old", "new"))
 	}
 }
