@@ -15,10 +15,10 @@
 //
 // The catalogue consists of lines of JSON, compressed with gzip. The first has the version (1), the cluster ID, the
 // names of the tenant and replica labels, the start of the listing (listed_ms, revision), the time of recent imports
-// by tenant, the blocks with a damaged or unreadable meta.json, the cluster's instance and known copies, when release
-// 0.6.0's last catalogue was listed and replaced (upgrade), a bad_record, each tenant's losses and blocks left_behind
-// in former buckets, up to 256 blocks that deletions have emptied, until when each member's uploads were heard, and a
-// hash of the bucket's locations when all members were last heard. Each further line is a block:
+// by tenant, the blocks with a damaged or unreadable meta.json, the cluster's instance and known copies, a bad_record,
+// each tenant's losses and blocks left_behind in former buckets, up to 256 blocks that deletions have emptied, until
+// when each member's uploads were heard, and a hash of the bucket's locations when all members were last heard. Each
+// further line is a block:
 //
 //   - id, min_time, max_time, resolution, bytes, uploaded_ms: from meta.json, whose modification time is modified_ms
 //   - tenant, replica, stream: two external labels, and a hash of all

@@ -20,21 +20,23 @@ func TestOnlyAnotherInstanceMakesTheClusterWait(t *testing.T) {
 		facts        facts
 		waits, isNew bool
 	}{
-		"a new cluster":                {},
-		"a restart":                    {held: held, facts: facts{record: own, directory: 7}},
-		"a grown cluster":              {held: held, facts: facts{record: own}},
-		"a crash before the write":     {held: held, facts: facts{record: &record{Instance: 100, Counter: 4, Nonce: "four"}}},
-		"a deleted record":             {held: held, facts: facts{listing: &catalogue.Header{Instance: 100}}},
-		"an upgrade":                   {facts: facts{listing: oldRelease, savedMs: 400}},
-		"a recovery with a new bucket": {held: held, facts: facts{cluster: recovered}, isNew: true},
-		"a recovery":                   {held: held, facts: facts{cluster: recovered, record: own}, waits: true, isNew: true},
-		"a copied directory":           {held: held, facts: facts{record: own, directory: 8}, waits: true, isNew: true},
-		"an older image":               {held: held, facts: facts{record: &record{Instance: 100, Counter: 6, Nonce: "six"}}, waits: true, isNew: true},
-		"a clone that renewed last":    {held: held, facts: facts{record: &record{Instance: 100, Counter: 5, Nonce: "other"}}, waits: true, isNew: true},
-		"a returning original":         {held: held, facts: facts{record: &record{Instance: 500, Counter: 6}}, waits: true},
-		"a corrupt record":             {held: held, facts: facts{record: &record{}}, waits: true},
-		"a backup of 0.6.0":            {facts: facts{cluster: recovered, listing: oldRelease}, waits: true, isNew: true},
-		"a directory of 0.6.0":         {facts: facts{listing: oldRelease, savedMs: 300}, waits: true, isNew: true},
+		"a new cluster":                              {},
+		"a restart":                                  {held: held, facts: facts{record: own, directory: 7}},
+		"a grown cluster":                            {held: held, facts: facts{record: own}},
+		"a crash before the write":                   {held: held, facts: facts{record: &record{Instance: 100, Counter: 4, Nonce: "four"}}},
+		"a deleted record":                           {held: held, facts: facts{listing: &catalogue.Header{Instance: 100}}},
+		"a new cluster that has listed":              {facts: facts{listing: &catalogue.Header{Instance: 100, Revision: 10}}},
+		"a catalogue of 0.6.0 after the first claim": {held: held, facts: facts{record: own, listing: oldRelease}},
+		"a recovery with a new bucket":               {held: held, facts: facts{cluster: recovered}, isNew: true},
+		"a recovery":                                 {held: held, facts: facts{cluster: recovered, record: own}, waits: true, isNew: true},
+		"a copied directory":                         {held: held, facts: facts{record: own, directory: 8}, waits: true, isNew: true},
+		"an older image":                             {held: held, facts: facts{record: &record{Instance: 100, Counter: 6, Nonce: "six"}}, waits: true, isNew: true},
+		"a clone that renewed last":                  {held: held, facts: facts{record: &record{Instance: 100, Counter: 5, Nonce: "other"}}, waits: true, isNew: true},
+		"a returning original":                       {held: held, facts: facts{record: &record{Instance: 500, Counter: 6}}, waits: true},
+		"a corrupt record":                           {held: held, facts: facts{record: &record{}}, waits: true},
+		"a backup of 0.6.0":                          {facts: facts{cluster: recovered, listing: oldRelease}, waits: true, isNew: true},
+		"a directory of 0.6.0":                       {facts: facts{listing: oldRelease}, waits: true},
+		"0.6.0 after a trial of 0.9.0":               {facts: facts{listing: oldRelease, record: own}, waits: true, isNew: true},
 	} {
 		f := c.facts
 		f.now = 1000

@@ -18,7 +18,7 @@ import (
 	"github.com/muster-metrics/muster/ship/catalogue"
 )
 
-// bed is a cluster that has taken over its bucket from a stopped predecessor, whose catalogue is still there.
+// bed is a cluster of two members with a bucket.
 type bed struct {
 	*statetest.Cluster
 	t       *testing.T
@@ -33,11 +33,18 @@ func (b *bed) Barrier(context.Context) (uint64, error) { return b.State().Revisi
 func (b *bed) id() string                              { return b.State().Cluster().GetId() }
 func (b *bed) catalogueObject() string                 { return "muster/catalogue/" + b.id() + ".json.gz" }
 
-func newBed(t *testing.T) *bed {
+// newEmptyBed returns a cluster without a claim, whose bucket is empty.
+func newEmptyBed(t *testing.T) *bed {
 	b := &bed{t: t, now: time.UnixMilli(1e12), bucket: objstore.NewInMemBucket()}
 	b.Cluster = statetest.New(t, b.Time, nil)
 	b.Join("n2")
 	b.renewer = b.newKeeper("n1")
+	return b
+}
+
+// newBed returns a cluster that has taken over its bucket from a stopped predecessor, whose catalogue is still there.
+func newBed(t *testing.T) *bed {
+	b := newEmptyBed(t)
 	predecessor := record{Instance: 1, Counter: 1, Nonce: "one"}
 	require.NoError(t, predecessor.write(t.Context(), b.bucket, b.id(), nil))
 	b.writeCatalogue(predecessor.Instance)

@@ -40,7 +40,7 @@ func TestAFirstClaimWaitsForTheNextCatalogueOfAnOldRelease(t *testing.T) {
 				b.writeOldCatalogue()
 				time.Sleep(15 * time.Minute)
 			}
-			require.Zero(b.t, b.marks())
+			require.Empty(b.t, b.blocksWith("meta.json"))
 			require.Contains(b.t, b.alarms(0), "has been using it")
 		},
 		"a clone whose original has a corrupt catalogue": func(b *historyBed) {
@@ -48,20 +48,26 @@ func TestAFirstClaimWaitsForTheNextCatalogueOfAnOldRelease(t *testing.T) {
 			time.Sleep(10 * time.Minute)
 			require.NoError(b.t, os.Truncate(b.catalogueFile(), 0))
 			time.Sleep(10 * time.Minute)
-			require.Zero(b.t, b.marks())
+			require.Empty(b.t, b.blocksWith("meta.json"))
 			require.Contains(b.t, b.alarms(0), "may still run")
 			b.writeOldCatalogue()
 			time.Sleep(time.Minute)
 			require.Contains(b.t, b.alarms(0), "has been using it")
 		},
 		"an upgrade": func(b *historyBed) {
-			b.await("the block is marked", func() bool { return b.marks() == 1 })
-			require.NotContains(b.t, b.alarms(0), "bucket")
+			b.await("the block is uploaded", func() bool { return len(b.blocksWith("meta.json")) == 1 })
+			b.cli(0, "tenant", "delete", "a", "--now")
+			b.awaitListing()
+			require.Zero(b.t, b.marks())
+			require.Contains(b.t, b.alarms(0), "has taken over")
 		},
 		"a take-over": func(b *historyBed) {
 			b.cli(0, "bucket", "take-over")
+			b.await("the block is uploaded", func() bool { return len(b.blocksWith("meta.json")) == 1 })
+			b.cli(0, "tenant", "delete", "a", "--now")
 			b.awaitListing()
 			require.Equal(b.t, 1, b.marks())
+			require.NotContains(b.t, b.alarms(0), "bucket")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -72,14 +78,15 @@ func TestAFirstClaimWaitsForTheNextCatalogueOfAnOldRelease(t *testing.T) {
 				b.writeOldCatalogue()
 				b.reconfigure(b.configure)
 				b.settle()
-				b.upload(5 * time.Hour)
-				b.cli(0, "tenant", "delete", "a", "--now")
+				b.write(0, "a", batch("old", 50, time.Now().Add(-5*time.Hour).UnixMilli())...)
+				time.Sleep(time.Second)
+				require.NoError(t, b.nodes[0].node.TSDB.Cut(t.Context(), b.keyOf(0, "a")))
 				b.stop(0)
 				b.start(0)
 				b.awaitListing()
-				require.Zero(t, b.marks())
-				require.NotContains(t, b.alarms(0), "bucket")
-				require.Contains(t, b.cli(0, "cluster", "status", "-o", "json"), `"pending_jobs"`)
+				require.Empty(t, b.blocksWith("meta.json"))
+				require.Contains(t, b.alarms(0), "may still run")
+				require.Equal(t, "50 complete", b.result(0))
 				then(b)
 			})
 		})
