@@ -15,6 +15,7 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/storage"
 
+	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/ship/merge"
 	"github.com/muster-metrics/muster/tsdb/dedup"
@@ -225,14 +226,14 @@ func (s *Shipper) merge(ctx context.Context, dir string, j job, inputs []input, 
 	for i, in := range inputs {
 		sets[i] = merge.Input{Node: in.node, Shipped: in.Shipped, Fetched: in.Fetched, VoteOnly: in.voteOnly, Samples: in.Samples}
 		if in.node != s.cfg.Node {
-			series, err := s.cfg.Members.OpenBlock(ctx, in.node, j.Key(), in.ID, j.form().IsExact())
+			series, err := s.cfg.Members.OpenBlock(ctx, in.node, j.Key(), in.ID)
 			sets[i].Series = series
 			if err != nil {
 				return built{}, &merge.InputError{Index: i, Err: err}
 			}
 			continue
 		}
-		series, block, err := s.OpenBlock(ctx, j.Key(), in.ID, j.form().IsExact())
+		series, block, err := s.OpenBlock(ctx, j.Key(), in.ID)
 		sets[i].Series = series
 		if err != nil {
 			return built{}, &merge.InputError{Index: i, Err: err}
@@ -247,11 +248,7 @@ func (s *Shipper) merge(ctx context.Context, dir string, j job, inputs []input, 
 	if err != nil || result.Stats.NumSamples == 0 {
 		return b, err
 	}
-	whole := merge.Part{Block: result.Block, Form: j.inputForm()}
-	b.parts = []merge.Part{whole}
-	if j.form() == exported.Plain {
-		b.parts, err = merge.Split(ctx, whole, j.names, o)
-	}
+	b.parts, err = merge.Split(ctx, merge.Part{Block: result.Block, Form: exported.Marked}, j.names, o)
 	return b, err
 }
 
@@ -301,7 +298,7 @@ func (s *Shipper) wholeBlock(ctx context.Context, dir string, src layout.Source,
 		return built{}, err
 	}
 	names, _, err := b.files.Querier.LabelNames(ctx, nil)
-	collides := slices.ContainsFunc(j.names.Affected(j.form().IsExact()), func(name string) bool { return slices.Contains(names, name) })
+	collides := slices.ContainsFunc(j.names.Affected(), func(name string) bool { return slices.Contains(names, name) })
 	found, searchErr := j.filter.Search(ctx, b.Dir, true)
 	if err = errors.Join(err, searchErr, b.Close()); err != nil || collides || !found.IsEmpty() {
 		return s.merge(ctx, dir, j, []input{in}, pass{})
@@ -314,7 +311,7 @@ func (s *Shipper) wholeBlock(ctx context.Context, dir string, src layout.Source,
 		return part, nil
 	}
 	_ = os.RemoveAll(dir) // frees the space of a failed copy during the upload
-	return built{parts: []merge.Part{{Block: b.Block, Form: j.form()}}, content: in.ID.String(), inputs: []input{in}}, nil
+	return built{parts: []merge.Part{{Block: b.Block, Form: exported.Plain}}, content: in.ID.String(), inputs: []input{in}}, nil
 }
 
 var errInputsChanged = errors.New("the blocks have changed since an upload failed, so the next attempt uses a new block ID")
@@ -330,7 +327,7 @@ func (s *Shipper) uploadBuilt(ctx context.Context, src layout.Source, j job, b b
 	}
 	j.variants = nil
 	for _, part := range b.parts {
-		if id := j.idFor(part.Form); id != j.id {
+		if id := catalogue.WithForm(j.id, part.Form); id != j.id {
 			j.variants = append(j.variants, id)
 		}
 	}
@@ -349,7 +346,7 @@ func (s *Shipper) uploadBuilt(ctx context.Context, src layout.Source, j job, b b
 
 // uploadPart uploads one block and verifies the upload.
 func (s *Shipper) uploadPart(ctx context.Context, src layout.Source, j job, b merge.Part, of built) error {
-	want, err := layout.MetaOf(b.Block, j.idFor(b.Form), src.LabelsFor(b.Form), s.cfg.Now())
+	want, err := layout.MetaOf(b.Block, catalogue.WithForm(j.id, b.Form), src.LabelsFor(b.Form), s.cfg.Now())
 	if err != nil {
 		return err
 	}

@@ -55,5 +55,5 @@ func (s *Shipper) filterFor(src layout.Source, j job) layout.DeletionFilter {
 	if s.cfg.Deletions == nil {
 		return layout.DeletionFilter{}
 	}
-	return layout.DeletionFilter{Records: s.cfg.Deletions(j.Key()).Final(), Names: exported.NamesOf(src.Labels), Form: j.inputForm()}
+	return layout.DeletionFilter{Records: s.cfg.Deletions(j.Key()).Final(), Names: exported.NamesOf(src.Labels), Form: exported.Marked}
 }

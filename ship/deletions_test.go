@@ -14,7 +14,6 @@ import (
 	"github.com/muster-metrics/muster/ship/shiptest"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/deleted"
-	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
 func TestUploadsOmitFinalDeletions(t *testing.T) {
@@ -50,7 +49,6 @@ func TestUploadsOmitFinalDeletions(t *testing.T) {
 func TestUploadsApplyDeletionsToWrittenLabels(t *testing.T) {
 	for _, name := range []string{"tenant_id", "exported_tenant_id"} {
 		b := shiptest.NewBed(t, "a")
-		b.Shipper.Config().Form = func() exported.Form { return exported.Marked }
 		b.Shipper.Config().Deletions = func(tsdb.Key) deleted.Set {
 			return shiptest.CompileDeletions(t, shiptest.DeletionOf(1, name, ".+", 0, 2*shiptest.Hour))
 		}

@@ -25,7 +25,7 @@
 // block, and a listing.Sweeper or a Thanos Compactor removes it. After a later crash or a lost notification,
 // the next builder subtracts the blocks that are already shipped, and at worst uploads the window twice.
 //
-// A member that is down, runs an older release or uses another bucket is left out, and ships its
+// A member that is down or uses another bucket is left out, and ships its
 // blocks itself. If the absent members form a write quorum, the builder waits a day for them, because
 // it may only have a value that they refused.
 //

@@ -107,23 +107,20 @@ func onlyBlocks(t *testing.T, dir string) {
 	}
 }
 
-// Series that have equal labels after renaming are merged, because an index cannot contain a label
-// set twice.
+// Series that have equal labels after renaming stay distinct, in blocks of different forms.
 func TestOneSeriesUnderTwoNames(t *testing.T) {
-	b := shiptest.NewBed(t, "shop")
-	WriteOwn(t, b.Sources[0].Dir,
+	all := []labels.Labels{
 		labels.FromStrings("__name__", "m", "tenant_id", "x"),
 		labels.FromStrings("__name__", "m", "exported_tenant_id", "x"),
 		labels.FromStrings("__name__", "n", "exported_tenant_id", "1", "tenant_id", "2"),
-		labels.FromStrings("__name__", "n", "exported_exported_tenant_id", "2", "tenant_id", "1"))
-	b.Sync(t)
-	all := opened(t, shiptest.OnlyBlock(t, b.Root))
-	if len(all) != 2 || !strings.HasPrefix(all[0], `{__name__="m", exported_tenant_id="x"} `) || !strings.HasSuffix(all[1], " 240") {
-		t.Errorf("%q", all)
+		labels.FromStrings("__name__", "n", "exported_exported_tenant_id", "2", "tenant_id", "1"),
 	}
+	b := newFormBed(t, all...)
+	b.Sync(t)
+	requireWritten(b, all...)
 }
 
-// Every combination of the test labels is renamed and sorted correctly in the uploaded block.
+// Every combination of the test labels is renamed and sorted correctly in the uploaded blocks.
 func TestEveryMixOfLabels(t *testing.T) {
 	testkit.Long(t)
 	names := []string{"a", "exported_receive_replica", "exported_tenant_id", "f", "receive_replica", "tenant_id", "z"}
@@ -150,7 +147,10 @@ func TestEveryMixOfLabels(t *testing.T) {
 	b := shiptest.NewBed(t, "shop")
 	WriteOwn(t, b.Sources[0].Dir, all...)
 	b.Sync(t)
-	got := opened(t, shiptest.OnlyBlock(t, b.Root))
+	var got []string
+	for _, id := range shiptest.BlocksOf(t, b.Root) {
+		got = append(got, opened(t, filepath.Join(b.Root, id.String()))...)
+	}
 	if len(got) != len(want) || len(got) != len(all) {
 		t.Errorf("%d series of %d, want %d", len(got), len(all), len(want))
 	}

@@ -32,7 +32,7 @@ type Members interface {
 	// Quorum returns the highest write quorum of the window's samples. It sends no request.
 	Quorum(w layout.Window) int
 	// OpenBlock returns a stream that ends when ctx is canceled.
-	OpenBlock(ctx context.Context, node string, key tsdb.Key, id ulid.ULID, exactNames bool) (storage.ChunkSeriesSet, error)
+	OpenBlock(ctx context.Context, node string, key tsdb.Key, id ulid.ULID) (storage.ChunkSeriesSet, error)
 	MarkShipped(ctx context.Context, node string, n Notice) error
 }
 
@@ -40,7 +40,7 @@ type Members interface {
 type Offer struct {
 	Bucket  string          `json:"bucket"` // ID of the node's bucket
 	Windows []layout.Window `json:"windows"`
-	// Building lists the offered windows that the node has begun to build. Releases up to 0.5.0 omit it.
+	// Building lists the offered windows that the node has begun to build.
 	Building []layout.Window `json:"building,omitempty"`
 	// Progress increases while the node merges or uploads any block.
 	Progress uint64 `json:"progress"`
@@ -50,7 +50,7 @@ type Offer struct {
 type Holding struct {
 	Bucket string      `json:"bucket"` // ID of the bucket that has the samples of the shipped blocks
 	Blocks []HeldBlock `json:"blocks"`
-	// Partial holds the waiting blocks that extend beyond the window. Builders up to release 0.6.0 ignore it.
+	// Partial holds the waiting blocks that extend beyond the window.
 	Partial []HeldBlock `json:"partial,omitempty"`
 	// Truncated is true if blocks were omitted because of maxHeld.
 	Truncated bool `json:"truncated,omitempty"`
@@ -72,7 +72,7 @@ type HeldBlock struct {
 	Longer bool `json:"longer,omitempty"`
 	// AlsoIn lists the former buckets to which the block was shipped.
 	AlsoIn catalogue.Buckets `json:"also_in,omitempty"`
-	// Originals is blockdir.Originals. Releases up to 0.7.0 omit it.
+	// Originals is blockdir.Originals.
 	Originals string `json:"originals,omitempty"`
 }
 
@@ -161,9 +161,8 @@ func (s *Shipper) Holding(w layout.Window) Holding {
 
 // OpenBlock verifies a local block and returns its series. A label that collides with an external
 // label is renamed, because in the bucket the external label would override it (see package
-// exported). The builder chooses exactNames for all inputs, because members learn of a new cluster
-// version at different times. The series are valid until the closer is called.
-func (s *Shipper) OpenBlock(ctx context.Context, key tsdb.Key, id ulid.ULID, exactNames bool) (storage.ChunkSeriesSet, io.Closer, error) {
+// exported). The series are in the form exported.Marked, and valid until the closer is called.
+func (s *Shipper) OpenBlock(ctx context.Context, key tsdb.Key, id ulid.ULID) (storage.ChunkSeriesSet, io.Closer, error) {
 	src, found := s.source(key)
 	if !found {
 		return nil, nil, fmt.Errorf("this node has no blocks of tenant %s", key.Tenant)
@@ -173,7 +172,7 @@ func (s *Shipper) OpenBlock(ctx context.Context, key tsdb.Key, id ulid.ULID, exa
 		return nil, nil, err
 	}
 	hints := &storage.SelectHints{Start: math.MinInt64, End: math.MaxInt64, DisableTrimming: true}
-	return exported.NamesOf(src.Labels).SelectAll(ctx, b.files.Querier, hints, exactNames), b, nil
+	return exported.NamesOf(src.Labels).SelectAll(ctx, b.files.Querier, hints), b, nil
 }
 
 // openBlock is a verified local block that is open for reading.

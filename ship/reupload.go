@@ -37,7 +37,7 @@ type UploadReport struct {
 	Lacks []ulid.ULID `json:"lacks,omitempty"`
 	// Erased holds, for each loss, the numbers of samples of its time that the node has erased for later deletions.
 	Erased map[ulid.ULID][]erase.Count `json:"erased,omitempty"`
-	// Damaged holds the errors of the blocks in which the node has found damage. Release 0.7.0 does not confirm it first.
+	// Damaged holds the errors of the blocks in which the node has found damage.
 	Damaged map[ulid.ULID]string `json:"damaged,omitempty"`
 }
 

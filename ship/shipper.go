@@ -23,7 +23,6 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/deleted"
-	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
 // Config configures a Shipper.
@@ -54,9 +53,6 @@ type Config struct {
 	Check func(context.Context, layout.Source, ulid.ULID) error
 	// AwaitsCut reports whether a tenant has samples up to maxt that are not in a block yet. It may be nil.
 	AwaitsCut func(key tsdb.Key, maxt int64) bool
-	// Form returns the form of new blocks: exported.Plain for one block per form, or the exported.Marked or
-	// exported.Guessed of older cluster versions. Nil means Guessed.
-	Form func() exported.Form
 	// NewID returns a block ID that names this process; see catalogue.Uploader. If it is nil, IDs are random.
 	NewID func(time.Time) ulid.ULID
 	// Deletions returns a tenant's deletions of series, of which uploads apply the final ones. It may be nil.

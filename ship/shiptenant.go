@@ -92,42 +92,16 @@ func (s *Shipper) assignID(j job) {
 	if now.Sub(j.id.Timestamp()).Abs() < maxIDAge && !hasGrown {
 		return
 	}
-	j.id, j.content, j.variants = s.newID(now), "", nil
+	j.id, j.content, j.variants = catalogue.WithForm(s.newID(now), exported.Plain), "", nil
 	j.idBlocks = j.waiting
-	if s.cfg.Form != nil {
-		j.id = catalogue.WithForm(j.id, s.cfg.Form())
-	}
 }
 
 func (s *Shipper) newID(now time.Time) ulid.ULID {
-	switch {
-	case s.cfg.NewID != nil:
+	if s.cfg.NewID != nil {
 		return s.cfg.NewID(now)
-	case s.cfg.Form != nil:
-		// With the default entropy, IDs of one millisecond may differ only in the bytes that WithForm replaces.
-		return ulid.MustNew(ulid.Timestamp(now), rand.Reader)
 	}
-	return ulid.MustNewDefault(now)
-}
-
-// form returns the job's Config.Form. It depends only on the block ID, so the two agree even if the cluster
-// version rises between attempts.
-func (j job) form() exported.Form { return catalogue.FormOf(j.id) }
-
-// inputForm returns the form of the series while they are merged.
-func (j job) inputForm() exported.Form {
-	if j.form().IsExact() {
-		return exported.Marked
-	}
-	return exported.Guessed
-}
-
-// idFor returns the ID of the job's block of a form.
-func (j job) idFor(f exported.Form) ulid.ULID {
-	if f == j.form() {
-		return j.id
-	}
-	return catalogue.WithForm(j.id, f)
+	// With the default entropy, IDs of one millisecond may differ only in the bytes that WithForm replaces.
+	return ulid.MustNew(ulid.Timestamp(now), rand.Reader)
 }
 
 // idsOf returns the block IDs of the jobs that have one.

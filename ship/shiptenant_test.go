@@ -9,8 +9,10 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/ship/shiptest"
+	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
 func TestAnUploadsIDIsNotOlderThanItsLocalBlocks(t *testing.T) {
@@ -29,5 +31,6 @@ func TestAnUploadsIDIsNotOlderThanItsLocalBlocks(t *testing.T) {
 	b.Shipper.Config().Confirm = nil
 	shiptest.WriteBlock(t, b.Sources[0].Dir, 0, 2)
 	b.Sync(t)
-	require.Equal(t, ids[1:], shiptest.BlocksOf(t, b.Root))
+	require.Len(t, ids, 2)
+	require.Equal(t, []ulid.ULID{catalogue.WithForm(ids[1], exported.Plain)}, shiptest.BlocksOf(t, b.Root))
 }

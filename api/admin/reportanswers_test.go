@@ -50,7 +50,7 @@ func TestReportsFitOpenAPI(t *testing.T) {
 		admin.WithdrawLossRoute:             admin.LostBlocks{Blocks: []admin.LostBlock{}, DryRun: true},
 		admin.TakeOverRoute:                 admin.TakeOver{Other: "x", OtherAlive: true, DryRun: true},
 		admin.UndoImportRoute:               admin.UndoneImport{},
-		"GET /api/v1/erasures":              admin.Erasures{Tenants: []rewrite.Erasure{{Instance: 1, Copies: []int64{2}, Target: layout.ImportTarget{LastFinal: 1, BlockForms: true}, Deletions: layout.Deletions{{Selectors: [][]layout.Matcher{{{}}}}}}}},
+		"GET /api/v1/erasures":              admin.Erasures{Tenants: []rewrite.Erasure{{Instance: 1, Copies: []int64{2}, Target: layout.ImportTarget{LastFinal: 1}, Deletions: layout.Deletions{{Selectors: [][]layout.Matcher{{{}}}}}}}},
 		"POST /api/v1/erasures/{id}":        admin.ErasureReport{Erased: []uint64{1}},
 		"GET /api/v1/usage":                 usage.List{Tenants: []usage.Tenant{one}, Missing: missing},
 		"GET /api/v1/tenants/{id}/metrics": usage.Metrics{

@@ -57,7 +57,7 @@ func SharedBucket(sets []*RemoteSeries) (id string) {
 
 // OpenBlock returns the series of one local block, sorted by the labels that they have in the bucket.
 // The series are valid until the closer is called. It reports progress only from the calling goroutine.
-type OpenBlock func(ctx context.Context, key tsdb.Key, id ulid.ULID, exactNames bool) (storage.ChunkSeriesSet, io.Closer, error)
+type OpenBlock func(ctx context.Context, key tsdb.Key, id ulid.ULID) (storage.ChunkSeriesSet, io.Closer, error)
 
 // ServeBlocks lets members read single blocks, in order to merge and upload them. Call it before the
 // first read.
@@ -76,7 +76,7 @@ func (r *Reader) sendBlock(ctx context.Context, req *peerpb.SelectRequest, send 
 	// Verifying a large block takes longer than the builder waits for a response. A failed send recurs below.
 	b := batcher{send: send, lastSent: time.Now()}
 	ctx = pace.WithProgress(ctx, func() { _ = b.keepAlive() })
-	set, block, err := r.openBlock(ctx, tsdb.Key{Tenant: req.Tenant, Incarnation: req.Incarnation}, id, req.ExactNames)
+	set, block, err := r.openBlock(ctx, tsdb.Key{Tenant: req.Tenant, Incarnation: req.Incarnation}, id)
 	if err != nil {
 		return err
 	}

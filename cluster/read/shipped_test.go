@@ -18,7 +18,7 @@ import (
 
 func TestAMemberSendsKeepalivesOnlyWhileItsVerificationMakesProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &Reader{openBlock: func(ctx context.Context, _ tsdb.Key, _ ulid.ULID, _ bool) (storage.ChunkSeriesSet, io.Closer, error) {
+		r := &Reader{openBlock: func(ctx context.Context, _ tsdb.Key, _ ulid.ULID) (storage.ChunkSeriesSet, io.Closer, error) {
 			for range 2 {
 				time.Sleep(time.Minute)
 				pace.Progress(ctx)

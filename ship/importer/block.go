@@ -174,7 +174,7 @@ func (b ImportBlock) FirstImport(present map[string][2]int64, first map[string]u
 			return number, true
 		}
 	}
-	return b.Undoable[key], key != "" // nodes up to release 0.8.0 do not report first imports
+	return 0, key != ""
 }
 
 // hasKey also compares times, because keys are short.
@@ -226,7 +226,7 @@ func (b ImportBlock) sendPart(ctx context.Context, out merge.Part, key string, s
 	if err := layout.HashSamples(ctx, &m.Content, out.Dir, true, func() {}); err != nil {
 		return err
 	}
-	header, err := json.Marshal(importHeader{Target: b.target, Key: key, ExactNames: out.Form == exported.Marked, Form: out.Form, Meta: m})
+	header, err := json.Marshal(importHeader{Target: b.target, Key: key, Form: out.Form, Meta: m})
 	if err != nil {
 		return err
 	}
@@ -254,11 +254,7 @@ func (b ImportBlock) rewrite(ctx context.Context, dir string) ([]merge.Part, err
 	if err != nil || out.Stats.NumSamples == 0 {
 		return nil, err
 	}
-	whole := merge.Part{Block: out.Block, Form: b.relabelledForm()}
-	if !b.target.BlockForms {
-		return []merge.Part{whole}, nil
-	}
-	return merge.Split(ctx, whole, names, o)
+	return merge.Split(ctx, merge.Part{Block: out.Block, Form: b.relabelledForm()}, names, o)
 }
 
 // relabel reads the selected series, changes their labels, and sorts them again.
@@ -307,7 +303,7 @@ func (b ImportBlock) form() exported.Form {
 
 // relabelledForm returns the form of the series from relabel.
 func (b ImportBlock) relabelledForm() exported.Form {
-	if b.target.ExactNames && b.form().IsExact() {
+	if b.form().IsExact() {
 		return exported.Marked
 	}
 	return exported.Guessed

@@ -23,11 +23,10 @@ import (
 
 // importHeader is the JSON object that precedes a block's chunk files and index.
 type importHeader struct {
-	Target     layout.ImportTarget `json:"target"`
-	Key        string              `json:"key"`
-	ExactNames bool                `json:"exact_names"` // release 0.5.0's field for the form exported.Marked
-	Form       exported.Form       `json:"form"`
-	Meta       layout.Meta         `json:"meta"`
+	Target layout.ImportTarget `json:"target"`
+	Key    string              `json:"key"`
+	Form   exported.Form       `json:"form"`
+	Meta   layout.Meta         `json:"meta"`
 }
 
 // maxImportHeaderBytes fits the names of 10,000 chunk files, or 5 TiB.
@@ -183,9 +182,6 @@ func (h importHeader) metaFor(tenant string, now time.Time) (layout.Meta, error)
 	}
 	id := ulid.MustNew(ulid.Timestamp(now), nil)
 	copy(id[layout.ImportKeyOffset:], key)
-	if h.ExactNames {
-		h.Form = exported.Marked
-	}
 	id = catalogue.WithForm(id, h.Form)
 	m := layout.Meta{BlockMeta: h.Meta.BlockMeta, Thanos: layout.Thanos{Labels: h.Target.Source().LabelsFor(catalogue.FormOf(id)).Map(), Source: "receive", Files: h.Meta.Thanos.Files}}
 	m.ULID, m.Version, m.Compaction = id, 1, promtsdb.BlockMetaCompaction{Level: 1, Sources: []ulid.ULID{id}}

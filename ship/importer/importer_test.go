@@ -67,6 +67,7 @@ func foreignBlock(t *testing.T) ImportBlock {
 	return found[0]
 }
 
+// importStream returns the stream of the block's last part.
 func importStream(t *testing.T, b ImportBlock) (stream []byte) {
 	_, err := b.Send(t.Context(), func(r io.Reader) (err error) { stream, err = io.ReadAll(r); return err })
 	require.NoError(t, err)
@@ -112,11 +113,9 @@ func (b *importBucket) has(t *testing.T, block ImportBlock) bool {
 // importWrites counts the record, the chunks, the index, meta.json and the record again.
 const importWrites = 5
 
-func TestAnImportRewritesLabelsTombstonesAndEncodings(t *testing.T) {
-	b, dir := &importBucket{InMemBucket: objstore.NewInMemBucket()}, t.TempDir()
-	id, err := b.importer().Receive(t.Context(), "a", bytes.NewReader(importStream(t, foreignBlock(t))))
-	require.NoError(t, err)
-	require.Equal(t, catalogue.WithForm(id, exported.Marked), id)
+// countSamples adds the samples of a block in the bucket to got, by chunk encoding and written labels.
+func (b *importBucket) countSamples(t *testing.T, id ulid.ULID, got map[string]int) {
+	dir, names := t.TempDir(), exported.NamesOf(shiptest.ImportTarget.Source().Labels)
 	require.NoError(t, os.Mkdir(filepath.Join(dir, layout.ChunksName), 0o700))
 	for _, name := range []string{"chunks/000001", layout.IndexName, layout.MetaName} {
 		require.NoError(t, os.WriteFile(filepath.Join(dir, name), b.Objects()[path.Join(id.String(), name)], 0o600))
@@ -127,19 +126,31 @@ func TestAnImportRewritesLabelsTombstonesAndEncodings(t *testing.T) {
 	q, err := promtsdb.NewBlockChunkQuerier(block, 0, math.MaxInt64)
 	require.NoError(t, err)
 	defer q.Close()
-	got := map[string]int{}
 	for set := q.Select(t.Context(), true, nil, labels.MustNewMatcher(labels.MatchEqual, "__name__", "m")); set.Next(); {
 		all, err := storage.ExpandChunks(set.At().Iterator(nil))
 		require.NoError(t, err)
+		require.False(t, set.At().Labels().Has("tenant_id") || set.At().Labels().Has(exported.Mark))
+		written := names.Restore(set.At().Labels(), catalogue.FormOf(id), nil)
 		for _, m := range all {
-			got[m.Chunk.Encoding().String()+set.At().Labels().String()] += m.Chunk.NumSamples()
+			got[m.Chunk.Encoding().String()+written.String()] += m.Chunk.NumSamples()
 		}
 	}
+}
+
+func TestAnImportRewritesLabelsTombstonesAndEncodings(t *testing.T) {
+	b, got := &importBucket{InMemBucket: objstore.NewInMemBucket()}, map[string]int{}
+	_, err := foreignBlock(t).Send(t.Context(), func(stream io.Reader) error {
+		id, err := b.importer().Receive(t.Context(), "a", stream)
+		require.NoError(t, err)
+		b.countSamples(t, id, got)
+		return nil
+	})
+	require.NoError(t, err)
 	require.Equal(t, map[string]int{
-		`histogram{__name__="m", site="fra"}`:                                            10,
-		`XOR{__name__="m", site="own"}`:                                                  6,
-		`XOR{__name__="m", exported_tenant_id="x", site="fra"}`:                          10,
-		`XOR{__name__="m", __written_names__="0,0", exported_tenant_id="x", site="fra"}`: 10,
+		`histogram{__name__="m", site="fra"}`:                   10,
+		`XOR{__name__="m", site="own"}`:                         6,
+		`XOR{__name__="m", exported_tenant_id="x", site="fra"}`: 10,
+		`XOR{__name__="m", site="fra", tenant_id="x"}`:          10,
 	}, got)
 }
 

@@ -28,7 +28,6 @@ func (c *countdownContext) Err() error {
 func TestAnImportThatIsInterruptedAtAnyStepBlamesNoBlock(t *testing.T) {
 	testkit.Long(t)
 	x := foreignBlock(t)
-	x.target.BlockForms = true
 	for step := int64(0); ; step++ {
 		ctx := &countdownContext{}
 		ctx.Context, ctx.cancel = context.WithCancel(t.Context())

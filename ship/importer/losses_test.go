@@ -50,7 +50,6 @@ func TestABlockThatLostSamplesIsImportedAgainOnceTheDeletionIsForgotten(t *testi
 func TestABlockIsImportedAgainIfOnlyOnePartLostSamples(t *testing.T) {
 	testkit.Long(t)
 	x := foreignBlock(t)
-	x.target.BlockForms = true
 	for _, name := range []string{"tenant_id", "exported_tenant_id"} {
 		b, d := newUndoBed(t), shiptest.DeletionOf(1, name, "x", 0, shiptest.Hour)
 		require.NoError(t, b.send(1, x))
@@ -78,7 +77,6 @@ func TestOnlyDeletionsThatSelectASampleMatchAnImport(t *testing.T) {
 
 func TestABlockIsImportedAgainIfEitherPartHasVanished(t *testing.T) {
 	x := foreignBlock(t)
-	x.target.BlockForms = true
 	for part := range 2 {
 		b := newUndoBed(t)
 		require.NoError(t, b.send(1, x))

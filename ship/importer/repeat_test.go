@@ -44,7 +44,6 @@ func (s onlyWith) Next() bool {
 func TestALostPartIsSentAgainIfItIsNowTheLastPart(t *testing.T) {
 	for _, name := range []string{"tenant_id", "exported_tenant_id"} {
 		b, x := newUndoBed(t), foreignBlock(t)
-		x.target.BlockForms = true
 		require.NoError(t, b.send(1, x))
 		b.Erase(shiptest.DeletionOf(1, name, "x", 0, shiptest.Hour))
 		present, err := b.importer.Present(t.Context(), b.List().Catalogue(), "a")

@@ -16,7 +16,7 @@ import (
 )
 
 // A recordTag and a number end the store's name in the upload records that state a fact about imported blocks.
-// They are pruned and purged like all records, and older releases read them as those of other stores.
+// They are pruned and purged like all records.
 type recordTag string
 
 // The facts that a tagged record can state.

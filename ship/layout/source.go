@@ -1,6 +1,8 @@
 package layout
 
 import (
+	"encoding/json"
+
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/muster-metrics/muster/cluster/state"
@@ -17,20 +19,26 @@ type ImportTarget struct {
 	Tenant      string           `json:"tenant"`
 	Incarnation uint64           `json:"incarnation"`
 	Labels      catalogue.Labels `json:"labels"`
-	// ExactNames is true if all members read blocks that record written label names.
-	ExactNames bool `json:"exact_names"`
 	// LastFinal is Deletions.LastFinal, so that a node refuses a block to which a deletion was not applied.
 	LastFinal uint64 `json:"last_final,omitzero"`
-	// BlockForms is true if all members read the form of a block's series from its ID.
-	BlockForms bool `json:"block_forms,omitzero"`
+}
+
+// MarshalJSON adds two constant fields. It is a remnant for 0.9.0, whose command and nodes check them.
+func (t ImportTarget) MarshalJSON() ([]byte, error) {
+	type fields ImportTarget
+	return json.Marshal(struct {
+		fields
+		ExactNames bool `json:"exact_names"`
+		BlockForms bool `json:"block_forms"`
+	}{fields(t), true, true})
 }
 
 // ImportTargetOf returns a tenant's ImportTarget.
 func ImportTargetOf(st *state.State, t *clusterpb.Tenant) ImportTarget {
 	return ImportTarget{
-		Cluster: st.Cluster().GetId(), Tenant: t.GetId(), Incarnation: t.GetIncarnation(), ExactNames: true,
+		Cluster: st.Cluster().GetId(), Tenant: t.GetId(), Incarnation: t.GetIncarnation(),
 		Labels:    catalogue.Labels{Tenant: st.Settings().GetTenantLabel(), Replica: st.Settings().GetReplicaLabel()},
-		LastFinal: DeletionsOf(t).LastFinal(), BlockForms: true,
+		LastFinal: DeletionsOf(t).LastFinal(),
 	}
 }
 

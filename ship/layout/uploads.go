@@ -107,7 +107,7 @@ func (u *Uploads) Note(ctx context.Context, src Source, made, uploading []ulid.U
 // of the object, and a bucket with versioning may limit them. A month of two-hour blocks fits in one part.
 const maxRecordBlocks = 400
 
-// partName returns the name of a record's part. Older releases read further parts as the records of other stores.
+// partName returns the name of a record's part.
 func partName(folder, month string, part int) string {
 	if part > 0 {
 		folder += "." + strconv.Itoa(part)

@@ -94,7 +94,7 @@ func find(t *testing.T, dir, given string, more ...testBlock) []importer.ImportB
 			return labels.FromMap(parse("__name__=m " + series[i])), slices.Clone(b.chunks)
 		})
 	}
-	target := layout.ImportTarget{Cluster: "c", Tenant: "t", Labels: catalogue.Labels{Tenant: "tenant_id", Replica: "receive_replica"}, ExactNames: true, BlockForms: true}
+	target := layout.ImportTarget{Cluster: "c", Tenant: "t", Labels: catalogue.Labels{Tenant: "tenant_id", Replica: "receive_replica"}}
 	blocks, err := importer.FindImports(dir, target, parse(given))
 	require.NoError(t, err)
 	return blocks

@@ -2,7 +2,7 @@
 // them can merge and upload the blocks of all. Package ship describes the protocol.
 //
 // Lists of blocks and notices are exchanged as reports (package fanout), and the blocks' series are
-// streamed by the Read service. A member that runs an older release is left out, and one without a bucket only votes.
+// streamed by the Read service. A member without a bucket only votes.
 package peers
 
 import (
@@ -83,8 +83,7 @@ func (m *Members) Reports(ctx context.Context, heard map[string]int64) map[strin
 	return askOthers(ctx, "", m.reports, heard, func(string) bool { return true })
 }
 
-// CanOutvote implements ship.Members. Below cluster version 6, a member that rejects the reports may run
-// an older release, and nobody waits for it.
+// CanOutvote implements ship.Members.
 func (m *Members) CanOutvote(w layout.Window, absent []string) bool {
 	st := m.state()
 	t := st.TenantWithData(w.Tenant)
@@ -141,13 +140,14 @@ func askOthers[Q, A any](ctx context.Context, self string, q fanout.Call[Q, A], 
 }
 
 // OpenBlock implements ship.Members.
-func (m *Members) OpenBlock(ctx context.Context, node string, key tsdb.Key, id ulid.ULID, exactNames bool) (storage.ChunkSeriesSet, error) {
+func (m *Members) OpenBlock(ctx context.Context, node string, key tsdb.Key, id ulid.ULID) (storage.ChunkSeriesSet, error) {
 	conn, err := m.dial(ctx, node)
 	if err != nil {
 		return nil, err
 	}
 	watched := repair.WithRecvTimeout(conn, func() bool { return m.group.Blocked(node) != nil })
-	return read.SelectRemote(ctx, watched, &peerpb.SelectRequest{Tenant: key.Tenant, Incarnation: key.Incarnation, Block: id[:], ExactNames: exactNames})
+	// ExactNames is a remnant for 0.9.0, which otherwise omits the label exported.Mark.
+	return read.SelectRemote(ctx, watched, &peerpb.SelectRequest{Tenant: key.Tenant, Incarnation: key.Incarnation, Block: id[:], ExactNames: true})
 }
 
 // MarkShipped implements ship.Members.

@@ -75,7 +75,7 @@ type Erasure struct {
 	Target layout.ImportTarget `json:"target"`
 	// Bucket is the ID of the nodes' bucket.
 	Bucket string `json:"bucket"`
-	// Instance is the author of the marks and rewrites, or 0 before cluster version 8.
+	// Instance is the author of the marks and rewrites, or 0 before the first claim on the bucket.
 	Instance int64 `json:"instance,omitempty"`
 	// Copies is catalogue.Header.Copies.
 	Copies []int64 `json:"copies,omitempty"`

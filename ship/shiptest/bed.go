@@ -83,7 +83,7 @@ func (b *Bed) Upload(t *testing.T, i int, mint int64, series int) ulid.ULID {
 }
 
 // ImportTarget is the tenant "a" of the cluster "c".
-var ImportTarget = layout.ImportTarget{Cluster: "c", Tenant: "a", Incarnation: 1, Labels: catalogue.Labels{Tenant: "tenant_id", Replica: "receive_replica"}, ExactNames: true, LastFinal: 0, BlockForms: false}
+var ImportTarget = layout.ImportTarget{Cluster: "c", Tenant: "a", Incarnation: 1, Labels: catalogue.Labels{Tenant: "tenant_id", Replica: "receive_replica"}}
 
 // ListingHeader has the names of the ExternalLabels.
 var ListingHeader = catalogue.Header{Labels: catalogue.Labels{Tenant: "tenant_id", Replica: "receive_replica"}}

@@ -61,12 +61,12 @@ func (p peers) MarkShipped(_ context.Context, node string, notice ship.Notice) e
 	return n.MarkShipped(notice)
 }
 
-func (p peers) OpenBlock(ctx context.Context, node string, key tsdb.Key, id ulid.ULID, exactNames bool) (storage.ChunkSeriesSet, error) {
+func (p peers) OpenBlock(ctx context.Context, node string, key tsdb.Key, id ulid.ULID) (storage.ChunkSeriesSet, error) {
 	n, err := p.reach("open", node)
 	if err != nil {
 		return nil, err
 	}
-	set, block, err := n.OpenBlock(ctx, key, id, exactNames)
+	set, block, err := n.OpenBlock(ctx, key, id)
 	if err != nil {
 		return storage.ErrChunkSeriesSet(err), nil
 	}

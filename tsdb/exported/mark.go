@@ -43,14 +43,8 @@ func (n Names) taken(b *labels.Builder, name string) (all []string) {
 	return all
 }
 
-// Affected returns label names of which a series has at least one if Rename changes it, or if exact is
-// true and RenameExactly changes it.
-func (n Names) Affected(exact bool) []string {
-	if !exact {
-		return n
-	}
-	return slices.Concat(n, n.Marking())
-}
+// Affected returns label names of which a series has at least one if RenameExactly changes it.
+func (n Names) Affected() []string { return slices.Concat(n, n.Marking()) }
 
 // Marking returns label names of which a series has at least one if RenameExactly marks it.
 func (n Names) Marking() []string {

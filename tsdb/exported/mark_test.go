@@ -16,7 +16,7 @@ func TestEverySeriesIsRestoredAsWritten(t *testing.T) {
 			written := b.Labels()
 			n.RenameExactly(b)
 			require.Equal(rt, written.String(), n.Restore(b.Labels(), Marked, nil).String())
-			require.True(rt, labels.Equal(written, b.Labels()) || !matches(Lacking(n.Affected(true)...), written))
+			require.True(rt, labels.Equal(written, b.Labels()) || !matches(Lacking(n.Affected()...), written))
 			require.Equal(rt, shown(n, ls).String(), b.Del(Mark).Labels().String(), "only the mark differs from the StoreAPI's labels")
 		}
 	})

@@ -51,19 +51,15 @@ func Sorted(ctx context.Context, set storage.ChunkSeriesSet, from string, show f
 	return &sorted{ctx: ctx, set: set, from: from, show: show, hold: hold}
 }
 
-// SelectAll returns all series of q, renamed and sorted by their new labels. Series whose new labels
-// are equal may be returned separately, one after the other. Only renamed series are buffered,
-// usually one metric at a time. If exact is true, it uses RenameExactly.
-func (n Names) SelectAll(ctx context.Context, q storage.ChunkQuerier, hints *storage.SelectHints, exact bool) storage.ChunkSeriesSet {
-	affected, apply := n.Affected(exact), n.Rename
-	if exact {
-		apply = n.RenameExactly
-	}
+// SelectAll returns all series of q, renamed by RenameExactly and sorted by their new labels. Only renamed series are
+// buffered, usually one metric at a time.
+func (n Names) SelectAll(ctx context.Context, q storage.ChunkQuerier, hints *storage.SelectHints) storage.ChunkSeriesSet {
+	affected := n.Affected()
 	sets := []storage.ChunkSeriesSet{q.Select(ctx, true, hints, Lacking(affected...)...)}
 	b := labels.NewBuilder(labels.EmptyLabels())
 	rename := func(ls labels.Labels) labels.Labels {
 		b.Reset(ls)
-		apply(b)
+		n.RenameExactly(b)
 		return b.Labels()
 	}
 	for i, name := range affected {

@@ -23,7 +23,6 @@ import (
 	"github.com/muster-metrics/muster/ship/listing"
 	"github.com/muster-metrics/muster/ship/peers"
 	"github.com/muster-metrics/muster/ship/recheck"
-	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
 // Bucket owns the components that exist only on a node with a bucket. New builds them in stages, because they depend on
@@ -130,7 +129,6 @@ func (n *Node) newShipper(b *Bucket) *ship.Shipper {
 		Confirm:       n.confirmUpload,
 		Check:         blockCheck(n.TSDB),
 		AwaitsCut:     n.TSDB.Usage().AwaitsCut,
-		Form:          func() exported.Form { return exported.Plain },
 		NewID:         b.holdings.NewID,
 		Catalogue:     n.catalogueForShipper,
 		Lacks:         b.lacksSamplesOf,
