@@ -44,8 +44,6 @@ func TestAFirstClaimWaitsForTheNextCatalogueOfAnOldRelease(t *testing.T) {
 			require.Contains(b.t, b.alarms(0), "has been using it")
 		},
 		"a clone whose original has a corrupt catalogue": func(b *historyBed) {
-			b.writeOldCatalogue()
-			time.Sleep(10 * time.Minute)
 			require.NoError(b.t, os.Truncate(b.catalogueFile(), 0))
 			time.Sleep(10 * time.Minute)
 			require.Empty(b.t, b.blocksWith("meta.json"))
