@@ -64,7 +64,8 @@ func TestKilledAtEveryStep(t *testing.T) {
 	testkit.Long(t)
 	steps := []string{
 		"offer 1", "uploading 1", "uploaded 1", "confirm 1", "holding 1", "open 2", "series 9",
-		"uploading 2", "uploaded 2", "uploading 3", "uploaded 3", "uploading 4", "uploaded 4", "notice 1", "notice 2",
+		"uploading 2", "uploaded 2", "confirm 2", // the series have a tenant label, so the ID of their form is recorded too
+		"uploading 3", "uploaded 3", "uploading 4", "uploaded 4", "uploading 5", "uploaded 5", "notice 1", "notice 2",
 	}
 	for _, size := range []int{3, 5} {
 		template := shiptest.NewCluster(t, t.TempDir(), size)
@@ -77,7 +78,7 @@ func TestKilledAtEveryStep(t *testing.T) {
 
 				c := shiptest.NewCluster(t, dir, size)
 				const copyOfAll = shiptest.ClusterSeries * shiptest.Samples
-				if i < slices.Index(steps, "uploaded 4") {
+				if i < slices.Index(steps, "uploaded 5") {
 					require.Empty(t, shiptest.BlocksOf(t, c.Root()))
 				} else {
 					require.Equal(t, copyOfAll, shiptest.SamplesIn(t, c.Root()))
@@ -94,7 +95,7 @@ func TestKilledAtEveryStep(t *testing.T) {
 				}
 				require.Equal(t, make([]int, size), c.Pending(t))
 				require.GreaterOrEqual(t, shiptest.SamplesIn(t, c.Root()), copyOfAll)
-				if i < slices.Index(steps, "uploaded 4") || size == 3 && i >= slices.Index(steps, "notice 1") {
+				if i < slices.Index(steps, "uploaded 5") || size == 3 && i >= slices.Index(steps, "notice 1") {
 					c.RequireOneCopy(t, 1, 1)
 				}
 				require.LessOrEqual(t, shiptest.SamplesIn(t, c.Root()), 2*copyOfAll)
