@@ -9,7 +9,7 @@ import (
 
 // In the protocol raft/2, the receiver sends one byte for each complete chunk of a request, before its response. A
 // write that returns proves no progress, because kernels and proxies buffer megabytes. Requests that are smaller
-// than a chunk, such as heartbeats, are the same as in raft/1.
+// than a chunk, such as heartbeats, get no acknowledgement.
 const (
 	chunkBytes = 4 << 10 // part of the protocol
 	// minWindow and maxWindow bound the number of unacknowledged chunks.

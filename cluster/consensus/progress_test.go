@@ -1,7 +1,6 @@
 package consensus
 
 import (
-	"crypto/tls"
 	"io"
 	"net"
 	"strings"
@@ -11,7 +10,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/muster-metrics/muster/cluster/door"
 	"github.com/muster-metrics/muster/cluster/network"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
@@ -182,46 +180,4 @@ func TestALongRequestEndsWithinSeconds(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestAnOlderReleaseGetsNoAcknowledgements(t *testing.T) {
-	testkit.Bubble(t, func(t *testing.T) {
-		b := newRaftBed(t, "a", "b")
-		config := &tls.Config{
-			NextProtos:         []string{door.ProtocolRaft},
-			Certificates:       []tls.Certificate{b.nodes["b"].cred.Certificate},
-			InsecureSkipVerify: true,
-		}
-		listener := tls.NewListener(testkit.Listen(t), config)
-		b.relays = map[string]string{"b": listener.Addr().String()}
-		old := raft.NewNetworkTransport(oldStream{listener, t, config}, 0, raftTimeout, io.Discard)
-		defer old.Close()
-		current := newTransport(b.nodes["a"].door, "a", nil, nil)
-		defer current.Close()
-		address := raft.ServerAddress(b.nodes["a"].door.Addr().String())
-		for from, to := range map[raft.Transport]raft.Transport{old: current, current: old} {
-			go func() {
-				rpc := <-to.Consumer()
-				rpc.Respond(&raft.AppendEntriesResponse{Success: true}, nil)
-			}()
-			req := &raft.AppendEntriesRequest{Entries: []*raft.Log{{Data: make([]byte, 1<<20)}}}
-			var resp raft.AppendEntriesResponse
-			// The older transport dials the address, and the current one dials the ID.
-			if err := from.AppendEntries("b", address, req, &resp); err != nil || !resp.Success {
-				t.Errorf("request from %T: %+v, %v", from, resp, err)
-			}
-		}
-	})
-}
-
-// oldStream is the stream layer of a release that supports only raft/1.
-type oldStream struct {
-	net.Listener
-	t      *testing.T
-	config *tls.Config
-}
-
-func (s oldStream) Dial(address raft.ServerAddress, _ time.Duration) (net.Conn, error) {
-	conn, err := network.Dial(s.t.Context(), "tcp", string(address))
-	return tls.Client(conn, s.config), err
 }

@@ -257,8 +257,7 @@ func TestAppendsAreNotPipelined(t *testing.T) {
 }
 
 // A node that discarded its log and vote, or reuses the name of such a node, is a different Raft
-// server and gets no vote requests for the old ID. Older releases do not name the server that they
-// dial.
+// server and gets no vote requests for the old ID.
 func TestAFormerServerGetsNoVoteRequests(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newRaftBed(t, "a", "b")

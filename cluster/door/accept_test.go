@@ -83,7 +83,7 @@ func TestDoorWantsOneOfItsProtocols(t *testing.T) {
 		reason    string
 	}{
 		"none":            {nil, "no ALPN protocol"},
-		"unknown":         {[]string{"raft/2"}, "raft/2"},
+		"unknown":         {[]string{"raft/1"}, "raft/1"},
 		"http/1.1":        {[]string{"http/1.1"}, "http/1.1"},
 		"long and unkind": {[]string{strings.Repeat("z", 255)}, "requested the protocol"},
 	} {
@@ -274,7 +274,7 @@ func TestListenerComesAndGoes(t *testing.T) {
 		if err := knock(t, d, with(member, ProtocolRaft)); err == nil {
 			t.Error("served without a listener")
 		}
-		log.has(t, "refused", "protocol=raft/1", "does not serve")
+		log.has(t, "refused", "protocol=raft/2", "does not serve")
 
 		l := d.Listener(ProtocolRaft)
 		if d.Listener(ProtocolRaft) != l {

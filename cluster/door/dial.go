@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -32,8 +31,7 @@ func (d *Door) DialServer(ctx context.Context, protocol, node, server string) (n
 	return d.dial(ctx, protocol, address, node, server)
 }
 
-// dial connects to a node and sends server, if set, as the TLS server name (SNI). Older releases
-// ignore that name.
+// dial connects to a node and sends server, if set, as the TLS server name (SNI).
 func (d *Door) dial(ctx context.Context, protocol, address, node, server string) (net.Conn, error) {
 	credentials := d.credentials.Load()
 	if credentials == nil {
@@ -51,7 +49,9 @@ func (d *Door) dial(ctx context.Context, protocol, address, node, server string)
 		c.peer, c.keyHash = id, pki.KeyHash(cs.PeerCertificates[0])
 		return d.checkMember(id, c.keyHash, true)
 	})
-	cfg.NextProtos = versionsOf(protocol)
+	if protocol == ProtocolRaft { // remnant for 0.9.0, which selects raft/2 only if the client also offers raft/1
+		cfg.NextProtos = append(cfg.NextProtos, "raft/1")
+	}
 	cfg.ServerName = server
 	if err := d.connect(ctx, c, address, cfg); err != nil {
 		return nil, fmt.Errorf("dial %s at %s: %w", node, address, err)
@@ -118,9 +118,9 @@ func (c *Conn) handshake(ctx context.Context, address string, timeout time.Durat
 		_ = raw.Close()
 		return err
 	}
-	if got := conn.ConnectionState().NegotiatedProtocol; !slices.Contains(cfg.NextProtos, got) {
+	if got := conn.ConnectionState().NegotiatedProtocol; got != cfg.NextProtos[0] {
 		_ = raw.Close()
-		return fmt.Errorf("the server does not support %s", cfg.NextProtos[len(cfg.NextProtos)-1])
+		return fmt.Errorf("the server does not support %s", cfg.NextProtos[0])
 	}
 	c.Conn, c.buffered = conn, below
 	return nil

@@ -3,8 +3,7 @@
 //
 // All connections use TLS 1.3, and ALPN selects the protocol:
 //
-//   - raft/1 carries Raft traffic and requires a member's certificate. Nodes also offer raft/2,
-//     which adds acknowledgements of large requests.
+//   - raft/2 carries Raft traffic and requires a member's certificate.
 //   - h2 carries gRPC between members and requires a member's certificate.
 //   - join/1 carries gRPC from joining nodes, which have no certificate (the service checks their
 //     token), and from former members, which have a certificate from the cluster.

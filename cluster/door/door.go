@@ -183,7 +183,7 @@ func (d *Door) SetIdentity(credentials *pki.Credentials) {
 // Credentials returns the credentials set by SetIdentity, or nil.
 func (d *Door) Credentials() *pki.Credentials { return d.credentials.Load() }
 
-// SetMembers sets the membership check. Until it is set, incoming raft/1 and h2 connections are
+// SetMembers sets the membership check. Until it is set, incoming raft/2 and h2 connections are
 // refused, and this node may dial any node that the CA trusts.
 func (d *Door) SetMembers(members MemberCheck) {
 	d.members.Store(&members)
