@@ -123,9 +123,7 @@ const handover = 2 * time.Minute
 // to cover all times at which samples from the group's other senders were stored.
 func newSender(s wire.Sender, g *clusterpb.SenderGroup, now time.Time, failover time.Duration, recorded bool) sender {
 	out := sender{Sender: s, fills: g.GetPreferred() != s.Name, id: senderID(s.Name), standbyID: senderID(s.Group + "\xff" + s.Name)}
-	// Replicas of older releases treat a sample as a duplicate if they have samples from preferredID near
-	// its timestamp, even if preferredID is the sample's own sender. No samples are ever stored under a
-	// standbyID, so defaulting to it keeps them from reporting false duplicates.
+	// Replicas skip the questions of a sender whose preferredID is 0. No samples are stored under a standbyID.
 	out.preferredID = out.standbyID
 	switch {
 	case g != nil && g.GetPreferred() != s.Name:

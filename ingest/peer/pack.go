@@ -13,13 +13,6 @@ import (
 // common, so S2 compresses them by a factor of nine. Compression costs less CPU time than it saves
 // on the connection, where every byte is encrypted and copied.
 
-// A receiver advertises its support for compressed shares with this key and value in the gRPC
-// stream's header. Older releases send no such header and get uncompressed shares.
-const (
-	readsKey    = "muster-reads"
-	readsPacked = "packed"
-)
-
 // maxPackedBytes limits the decompressed size of a compressed share, which could otherwise expand
 // without bound.
 const maxPackedBytes = 128 << 20

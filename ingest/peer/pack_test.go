@@ -2,18 +2,13 @@ package peer
 
 import (
 	"bytes"
-	"errors"
-	"sync/atomic"
 	"testing"
 
 	"github.com/klauspost/compress/s2"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/mem"
-	"google.golang.org/grpc/metadata"
 
 	"github.com/muster-metrics/muster/ingest/pool"
 	"github.com/muster-metrics/muster/proto/peerpb"
-	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func TestCodecCarriesSharesAsPlainProtobuf(t *testing.T) {
@@ -108,46 +103,4 @@ func TestPackerCompressesTheSameFramesOnce(t *testing.T) {
 		}
 		last = packed
 	}
-}
-
-// olderRelease is the server stream of a member whose release supports only uncompressed shares.
-type olderRelease struct {
-	grpc.ServerStream
-	plain *atomic.Int64 // bytes of uncompressed series received
-}
-
-func (s *olderRelease) SendHeader(metadata.MD) error { return s.ServerStream.SendHeader(nil) }
-
-func (s *olderRelease) RecvMsg(m any) error {
-	err := s.ServerStream.RecvMsg(m)
-	if in := m.(*Received); err == nil && len(in.Packed) > 0 {
-		return errors.New("a field that this release does not know")
-	} else if err == nil {
-		s.plain.Add(int64(len(in.Frames)))
-	}
-	return err
-}
-
-// TestOlderReleaseGetsPlainFrames downgrades a member and then upgrades it again.
-func TestOlderReleaseGetsPlainFrames(t *testing.T) {
-	testkit.Bubble(t, func(t *testing.T) {
-		p := newPair(t, nil)
-		var plain atomic.Int64
-		older := []grpc.ServerOption{grpc.StreamInterceptor(func(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, h grpc.StreamHandler) error {
-			return h(srv, &olderRelease{s, &plain})
-		})}
-		for _, release := range []struct {
-			name    string
-			options []grpc.ServerOption
-			plain   bool
-		}{{"this release", nil, false}, {"the older release", older, true}, {"this release again", nil, false}} {
-			p.Kill()
-			p.Start(release.options...)
-			plain.Store(0)
-			testkit.Until(t, release.name+" takes a share", func() bool { return p.ask("team-a", 500).stored() })
-			if got := plain.Load() > 0; got != release.plain {
-				t.Errorf("%s: received plain frames: %v, want %v", release.name, got, release.plain)
-			}
-		}
-	})
 }

@@ -38,7 +38,8 @@ func Register(r grpc.ServiceRegistrar, closing <-chan struct{}, store func(conte
 func (s *server) Shares(stream grpc.BidiStreamingServer[peerpb.Share, peerpb.ShareResult]) error {
 	// The sending node waits for the header. It proves that the server is up, and lets gRPC free
 	// the messages that it buffered for a retry.
-	if err := stream.SendHeader(metadata.Pairs(readsKey, readsPacked)); err != nil {
+	header := metadata.Pairs("muster-reads", "packed") // remnant for 0.9.0, which otherwise sends uncompressed shares
+	if err := stream.SendHeader(header); err != nil {
 		return err
 	}
 	slots := make(chan struct{}, maxConcurrentShares)

@@ -165,7 +165,7 @@ func TestTenantsTakeTurnsOnAStream(t *testing.T) {
 	}
 	var order []string
 	for {
-		out, ok := s.next(true)
+		out, ok := s.next()
 		if !ok {
 			break
 		}

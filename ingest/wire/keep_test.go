@@ -97,8 +97,8 @@ func TestTimesAndSumsAreReadOfEveryKind(t *testing.T) {
 		for want := range int64(3) {
 			at, v, _ := r.Sample()
 			require.Equal(t, 1000+want, at)
-			require.EqualValues(t, 7, uint32(v), "older releases read the ID alone")
-			require.Equal(t, Asker{ID: 7, Known: true, Exemplar: b.Kind(s) == Exemplars}, AskerOf(v))
+			require.EqualValues(t, 1, uint64(v*askerFlags)&1, "remnant for 0.9.0")
+			require.Equal(t, Asker{ID: 7, Exemplar: b.Kind(s) == Exemplars}, AskerOf(v))
 		}
 	}
 

@@ -41,7 +41,7 @@ func NewServer(t testing.TB, register func(*grpc.Server)) *Server {
 }
 
 // Start starts the server again after Kill.
-func (s *Server) Start(options ...grpc.ServerOption) {
+func (s *Server) Start() {
 	s.t.Helper()
 	var l net.Listener = bufconn.Listen(1 << 20)
 	if _, measures := s.t.(*testing.B); measures {
@@ -50,7 +50,7 @@ func (s *Server) Start(options ...grpc.ServerOption) {
 			s.t.Fatal(err)
 		}
 	}
-	server := grpc.NewServer(append(options, grpc.WaitForHandlers(true), grpc.InitialWindowSize(streamWindow), grpc.InitialConnWindowSize(connectionWindow))...)
+	server := grpc.NewServer(grpc.WaitForHandlers(true), grpc.InitialWindowSize(streamWindow), grpc.InitialConnWindowSize(connectionWindow))
 	s.register(server)
 	served := make(chan struct{})
 	go func() {
