@@ -53,7 +53,7 @@
 //   - waiting, ever_lost: the time ranges that await an upload, and all that have had a loss, each with min_time and
 //     exclusive max_time
 //   - repeated: the time ranges that another member has uploaded again, each with uploaded_ms
-//   - waiting_block: the block's ID while lost is true; block is then zero, so that 0.6.0 ignores the line
+//   - waiting_block: the block's ID while lost is true, in the lines of releases up to 0.9.0; block is then zero
 //   - upload: the line describes a block that this node has uploaded, as in the catalogue
 //
 // A merged local block gets the earliest uploaded and the latest verified of its inputs.

@@ -3,7 +3,6 @@ package ship_test
 import (
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -171,9 +170,6 @@ func TestALongBlockIsShippedOnlyWithItsLastPart(t *testing.T) {
 		require.False(t, l.Uploaded("a", 1, b.ULID))
 		require.NoError(t, l.Rewrite())
 		require.NoError(t, l.MarkPartShipped(layout.Window{Tenant: "a", Incarnation: 1, MinTime: mint, MaxTime: mint + 2*shiptest.Hour}, b, time.Now()))
-		lines, err := os.ReadFile(l.Path())
-		require.NoError(t, err)
-		require.Equal(t, mint == 4*shiptest.Hour, strings.Contains(string(lines), `"block":"`+b.ULID.String()), "release 0.6.0 takes any such line for a shipped block")
 	}
 	require.True(t, l.Uploaded("a", 1, b.ULID))
 }

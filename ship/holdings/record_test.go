@@ -24,10 +24,10 @@ func start(path string, lastUploadMs, nowMs int64) *Record {
 	return r
 }
 
-// startMixed starts a node beside a member whose IDs have no tags.
-func startMixed(path string, lastUploadMs, nowMs int64) *Record {
+// startUntagged starts a node which has learned that members created IDs without tags during all of a test's times.
+func startUntagged(path string, lastUploadMs, nowMs int64) *Record {
 	r := start(path, lastUploadMs, nowMs)
-	r.mixed.Store(true)
+	r.uploaders.noteUntagged(1000, nil)
 	return r
 }
 
@@ -40,21 +40,21 @@ func (r *Record) list(atMs int64, blocks ...catalogue.Block) {
 }
 
 func TestOnlyAnOutageWithBlocksOutlastsAListing(t *testing.T) {
-	r := startMixed(newFile(t), 100, 200)
+	r := startUntagged(newFile(t), 100, 200)
 	r.list(110, *block(90, 90)) // the catalogue from the backup
 	r.list(210, *block(90, 90), *block(150, 150))
 	require.True(t, r.Missed(block(150, 150)))
 	require.False(t, r.Missed(block(90, 90)))
 	require.False(t, r.Missed(block(200, 200)))
 
-	r = startMixed(r.path, 300, 400)
+	r = startUntagged(r.path, 300, 400)
 	r.list(410, *block(90, 250), *block(290, 290))
 	require.True(t, r.Missed(block(90, 250)), "compacted across the restore")
 	require.False(t, r.Missed(block(290, 450)), "compacted across the restart")
 }
 
 func TestAnOutageNeedsEveryMember(t *testing.T) {
-	r := startMixed(newFile(t), 0, 500) // a new member
+	r := startUntagged(newFile(t), 0, 500) // a new member
 	for _, other := range []*Record{start(newFile(t), 100, 300), start(newFile(t), 200, 400)} {
 		r.update(func(f *facts) { f.merge(*other.facts.Load()) })
 	}
@@ -66,7 +66,7 @@ func TestAnOutageNeedsEveryMember(t *testing.T) {
 func TestADamagedRecordHidesNoBlock(t *testing.T) {
 	path := newFile(t)
 	require.NoError(t, os.WriteFile(path, []byte("{"), 0o600))
-	require.True(t, startMixed(path, 100, 200).Missed(block(50, 50)))
+	require.True(t, startUntagged(path, 100, 200).Missed(block(50, 50)))
 }
 
 func TestEarlyExpiriesSurviveARestartAndReachOtherMembers(t *testing.T) {

@@ -11,8 +11,6 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/cluster/fanout"
-	"github.com/muster-metrics/muster/cluster/state/statetest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/tsdb/exported"
@@ -70,15 +68,8 @@ func TestUntaggedBlocksFromBeforeAnOlderReleasesTakeOverAreMissed(t *testing.T) 
 
 func TestUntaggedBlocksAreHeldUntilTheLastMemberIsUpgraded(t *testing.T) {
 	r := start(newFile(t), 50, 100)
-	now := time.UnixMilli(100)
-	c := statetest.New(t, time.Now, nil)
-	e := NewExchange(Config{Record: r, Members: fanout.New(fanout.Config{}), State: c.State, Now: func() time.Time { return now }})
-	e.noteReleases(true)
-	require.False(t, r.Missed(block(150, 150)))
-	for range 2 {
-		now = now.Add(100 * time.Millisecond)
-		e.noteReleases(false)
-	}
+	require.True(t, r.Missed(block(150, 150)))
+	r.uploaders.merge(start(newFile(t), 200, 300).uploaders.list())
 	require.False(t, r.Missed(block(150, 150)))
 	require.True(t, r.Missed(block(250, 250)))
 }
