@@ -25,11 +25,10 @@ groups:
             or 0 * (muster_cluster_members == 1 and on (job) muster_cluster_members > 1)
             or muster_cluster_has_leader
       - alert: MusterUnhealthy
-        # muster_cluster_problems stands in on nodes of release 0.7.0. The last operand bridges an election.
+        # The last operand bridges an election.
         expr: |
           max by (job, kind) (
-            (muster_cluster_critical_problems or muster_cluster_problems{kind!~"leader|node_down"})
-              unless on (job, instance) muster_cluster_has_leader == 0
+            muster_cluster_critical_problems unless on (job, instance) muster_cluster_has_leader == 0
               or (max_over_time(muster_cluster_critical_problems[2m]) and on (job, instance) instance:muster_cluster_led:bool == 0)
           ) > 0
         for: 5m
@@ -361,10 +360,9 @@ groups:
           summary: "{{ $labels.instance }} cannot deliver alerts to an Alertmanager: muster cluster status"
           runbook_url: http://{{ range query "topk(1, up{job=~'muster.*'})" }}{{ .Labels.instance }}{{ end }}/docs/runbooks.md#musternotificationsfail
       - alert: MusterNotificationsFail
-        # Nodes of release 0.8.0 lack the gauge, so any of their failures is critical.
         expr: |
           increase(muster_rule_notifications_failed_total[10m]) > 0
-            unless on (job, instance) max_over_time(muster_rule_notifications_undelivered_tenants[5m]) == 0
+            and on (job, instance) max_over_time(muster_rule_notifications_undelivered_tenants[5m]) > 0
             unless on (job, instance) max_over_time(muster_cluster_has_leader[2m]) == 0
         for: 15m
         labels: {severity: critical}

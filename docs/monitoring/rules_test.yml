@@ -44,6 +44,7 @@ tests:
       - {series: 'muster_rule_groups_failing{job="muster", instance="n1"}', values: 0x300}
       - {series: 'muster_rule_groups_late{job="muster", instance="n1"}', values: 0x300}
       - {series: 'muster_rule_notifications_failed_total{job="muster", instance="n1"}', values: 4x300}
+      - {series: 'muster_rule_notifications_undelivered_tenants{job="muster", instance="n1"}', values: 0x300}
       - {series: 'muster_repair_lacking_minutes{job="muster", instance="n1"}', values: 0x300}
       - {series: 'muster_backfill_progress_ratio{job="muster", instance="n1"}', values: 1x300}
       - {series: 'muster_backfill_progress_ratio{job="muster", instance="fetches-for-long"}', values: 0.5x300}
@@ -116,6 +117,7 @@ tests:
       - {series: 'muster_cluster_impaired{job="muster", instance="n1", cause="link"}', values: 1x600}
       - {series: 'muster_cluster_impaired{job="muster", instance="n1", cause="disk"}', values: 0x600}
       - {series: 'muster_rule_notifications_failed_total{job="muster", instance="n1"}', values: 0+1x600}
+      - {series: 'muster_rule_notifications_undelivered_tenants{job="muster", instance="n1"}', values: 1x600}
       - {series: 'muster_repair_lacking_minutes{job="muster", instance="n3"}', values: 14x600}
       - {series: 'muster_backfill_progress_ratio{job="muster", instance="n3"}', values: 0.5x600}
       - {series: 'muster_repair_samples_total{job="muster", instance="n3"}', values: 7x600}
@@ -223,7 +225,6 @@ tests:
       - {series: 'muster_rule_notifications_undelivered_tenants{job="muster", instance="one"}', values: 0x10 1x3 0x30}
       - {series: 'muster_rule_notifications_failed_total{job="muster", instance="all"}', values: 0+1x40}
       - {series: 'muster_rule_notifications_undelivered_tenants{job="muster", instance="all"}', values: 2x40}
-      - {series: 'muster_rule_notifications_failed_total{job="muster", instance="older"}', values: 0+1x40}
     promql_expr_test:
       - expr: count by (instance, severity) (count_over_time(ALERTS{alertstate="firing"}[40m]))
         eval_time: 40m
@@ -231,8 +232,6 @@ tests:
           - {labels: '{instance="one", severity="warning"}', value: 1}
           - {labels: '{instance="all", severity="warning"}', value: 1}
           - {labels: '{instance="all", severity="critical"}', value: 1}
-          - {labels: '{instance="older", severity="warning"}', value: 1}
-          - {labels: '{instance="older", severity="critical"}', value: 1}
 
   - name: a warning becomes critical shortly before its loss
     interval: 1m
@@ -252,10 +251,10 @@ tests:
     interval: 1m
     input_series:
       - {series: 'up{job="muster", instance="n1"}', values: 1x600}
-      - {series: 'muster_cluster_problems{job="muster", instance="n1", kind="bucket"}', values: 1x20}
-      - {series: 'muster_cluster_problems{job="muster", instance="n2", kind="bucket"}', values: 0x7 2x12}
-      - {series: 'muster_cluster_problems{job="muster", instance="n1", kind="node_down"}', values: 0x8 1x2 0x8}
-      - {series: 'muster_cluster_problems{job="muster", instance="n1", kind="leader"}', values: 0x20}
+      - {series: 'muster_cluster_critical_problems{job="muster", instance="n1", kind="bucket"}', values: 1x20}
+      - {series: 'muster_cluster_critical_problems{job="muster", instance="n2", kind="bucket"}', values: 0x7 2x12}
+      - {series: 'muster_cluster_critical_problems{job="muster", instance="n1", kind="node_down"}', values: 0x8 1x2 0x8}
+      - {series: 'muster_cluster_critical_problems{job="muster", instance="n1", kind="leader"}', values: 0x20}
       - {series: 'muster_tenant_stopped{job="muster", instance="n1", tenant="a"}', values: 1x12 stale}
       - {series: 'muster_tenant_stopped{job="muster", instance="n2", tenant="a"}', values: 1x12 stale}
     alert_rule_test:
@@ -339,7 +338,9 @@ tests:
       - {series: 'muster_cluster_critical_problems{job="muster-cut", instance="n1", kind="node_down"}', values: 0x20}
       - {series: 'muster_cluster_has_leader{job="muster-cut", instance="n3"}', values: 0x20}
       - {series: 'muster_cluster_problems{job="muster-cut", instance="n3", kind="writes"}', values: 1x20}
+      - {series: 'muster_cluster_critical_problems{job="muster-cut", instance="n3", kind="writes"}', values: 0x20}
       - {series: 'muster_rule_notifications_failed_total{job="muster-cut", instance="n3"}', values: 0+1x20}
+      - {series: 'muster_rule_notifications_undelivered_tenants{job="muster-cut", instance="n3"}', values: 1x20}
       - {series: 'muster_cluster_has_leader{job="muster-split", instance="n1"}', values: 0x20}
       - {series: 'muster_cluster_has_leader{job="muster-split", instance="n2"}', values: 0x20}
       - {series: 'up{job="muster-dead", instance="n1"}', values: 0x20}

@@ -14,7 +14,7 @@ const mostRows = 200
 /** Each report reads the samples of a whole block, so it is seldom repeated. */
 const refreshMs = 600000
 
-/** A metric is unused only after this tracked time without a query. Nodes of release 0.8.0 have no such minimum. */
+/** A metric is unused only after this tracked time without a query. */
 const minUnusedMs = 86400000
 
 const text = (a, b) => (a < b ? -1 : a > b ? 1 : 0)
@@ -42,9 +42,9 @@ export function Metrics({ route }) {
 
 function Report({ of: r, tenant, match, sort }) {
   const sum = (metrics) => metrics.reduce((n, m) => n + m.bytes_per_day, 0)
-  const isDayOld = (time) => Date.parse(r.time) - Date.parse(time) >= minUnusedMs
-  const all = r.metrics.map((m) => ({ ...m, isUnused: isDayOld(m.unused_since) }))
-  const total = sum(all), unused = all.filter((m) => m.isUnused), isKnown = isDayOld(r.tracked_since)
+  const all = r.metrics.map((m) => ({ ...m, isUnused: Boolean(m.unused_since) }))
+  const total = sum(all), unused = all.filter((m) => m.isUnused)
+  const isKnown = Date.parse(r.time) - Date.parse(r.tracked_since) >= minUnusedMs
   const found = all.filter((m) => m.name.toLowerCase().includes(match.toLowerCase())).sort(orders[sort])
   const column = (by, title, kind) => html`<${Sortable} by=${by} now=${sort} onSort=${(next) => setQuery({ sort: next })} class=${kind}>${title}<//>`
   return html`
