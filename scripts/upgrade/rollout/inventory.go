@@ -129,7 +129,7 @@ func hasBlocks(n *fleet.Node, tenant string) error {
 	if err != nil {
 		return err
 	}
-	// From release 0.5.0, a block of late samples may be archived at once.
+	// A block of late samples may be archived at once.
 	archived, err := filepath.Glob(filepath.Join(n.Dir, "tenants", tenant+".*", "archive", "*", "meta.json"))
 	if err != nil {
 		return err

@@ -52,6 +52,9 @@ func (c Upgrade) Run(ctx context.Context, r *testbed.Run) error {
 	if err != nil {
 		return err
 	}
+	if err := u.compareOnOldNodes(ctx, answers); err != nil {
+		return err
+	}
 	uploaded := u.blocksInBucket()
 	if err := u.replaceAll(ctx); err != nil {
 		return err
@@ -227,9 +230,8 @@ func (u *upgrade) start(ctx context.Context, n *fleet.Node, binary string) error
 	return fleet.Rest(ctx, reconnectTime)
 }
 
-// reconnectTime is how long a node runs before the next node is stopped. Its peers, including old
-// releases, try to reconnect only every 250 ms, and treat it as down until then (see
-// docs/limits.md).
+// reconnectTime is how long a node runs before the next node is stopped. Its peers try to reconnect
+// only every 250 ms, and treat it as down until then (see docs/limits.md).
 const reconnectTime = 2 * time.Second
 
 // drain drains a node as documented. It retries, because other nodes may not have sent a heartbeat
@@ -275,6 +277,23 @@ func (u *upgrade) unchanged(ctx context.Context, when string) {
 			u.Found("%s, on %s: %s", when, n.Name, finding)
 		}
 	}
+}
+
+// compareOnOldNodes checks that the new CLI gets the same results from the release's nodes as the release's CLI.
+func (u *upgrade) compareOnOldNodes(ctx context.Context, before []Answer) error {
+	cli := cliOf(u.Binary, u.Fleet.Nodes[0])
+	if err := awaitStatusFields(ctx, cli, before); err != nil {
+		return err
+	}
+	u.Say("running the documented commands with the new binary before the upgrade")
+	now, err := runDocumented(ctx, cli, filepath.Join(u.Dir, "session"))
+	if err != nil {
+		return err
+	}
+	for _, finding := range compareAnswers(before, now) {
+		u.Found("with the new binary on nodes of %s: %s", u.Release.Name, finding)
+	}
+	return nil
 }
 
 // compare checks that the tenants, settings and samples are the same as before the upgrade. It also
