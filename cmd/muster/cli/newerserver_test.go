@@ -21,7 +21,8 @@ import (
 // cannot hold their numbers. Tenant b also has a new value in a known field.
 const (
 	newerTenantA = `{"id":"a","state":"active","version":7,"retention":"20d","new":9007199254740993,"limits":{"active_series":5,"new":{"x":[1]}},` +
-		`"rules":{"new":"5m"},"ha":{"enabled":true,"new":true},"relabel":[{"regex":"x","action":"labeldrop","new":"y"}]}`
+		`"rules":{"new":"5m"},"ha":{"enabled":true,"new":true},"relabel":[{"regex":"x","action":"labeldrop","new":"y"}],` +
+		`"series_retention":[{"match":"","keep":"1d","new":1}]}`
 	newerTenantB  = `{"id":"b","state":"active","version":8,"shards":"adaptive","new":{"x":1}}`
 	newerRing     = `{"name":"default","tenants":[],"nodes":[],"replication_factor":3,"write_quorum":"all","slots":64,"version":3,"new":9007199254740993}`
 	newerSettings = `{"default_tenant":"d","tenant_auth":"token","version":2,"new":9007199254740993,"tenant_defaults":{"new":1,"limits":{"rules":9,"new":2}}}`
@@ -32,7 +33,7 @@ const (
 func onNewerServer(t *testing.T, args ...string) (code int, output string, changes []string) {
 	t.Helper()
 	objects := map[string]string{
-		tenantsPath: `{"tenants":[` + newerTenantA + `,` + newerTenantB + `]}`, tenantPath("a"): newerTenantA,
+		tenantsPath: `{"tenants":[` + newerTenantA + `,` + newerTenantB + `,{"id":"c","state":"active","version":9}]}`, tenantPath("a"): newerTenantA,
 		ringsPath: `{"rings":[` + newerRing + `]}`, ringPath("default"): newerRing, settingsPath: newerSettings,
 		membersPath: `{"members":[{"name":"n1","state":"active","new":1}]}`, statusPath: `{"new":1}`,
 		deletionsPath: `{"deletions":[]}`,
@@ -66,55 +67,34 @@ func onNewerServer(t *testing.T, args ...string) (code int, output string, chang
 	return code, out.String(), changes
 }
 
-func TestCommandsKeepTheFieldsOfANewerServer(t *testing.T) {
-	const (
-		rule   = `{"action":"labeldrop","regex":"x"}`
-		kept   = `{"action":"labeldrop","new":"y","regex":"x"}`
-		other  = `{"action":"labeldrop","regex":"z"}`
-		putA   = `PUT /api/v1/tenants/a "7" {"ha":{"enabled":true,"new":true},`
-		limits = `"limits":{"active_series":5,"new":{"x":[1]}},"new":9007199254740993,`
-		rest   = `"rules":{"new":"5m"},"state":"active"}`
-		sameA  = `{id: a, retention: 20d, limits: {active_series: 5}, ha: {}, relabel: [` + rule + `]}`
-		lost   = "fields of a newer release are removed with the section or rule that contains them: "
-	)
-	apply := func(file string, flags ...string) []string {
-		return append([]string{"tenant", "apply", "-f", yamlFile(t, file)}, flags...)
+func TestCommandsThatCouldEraseTheFieldsOfANewerServerFail(t *testing.T) {
+	const ofTenant = "ha.new, limits.new, new, relabel[0].new, rules.new, series_retention[0].new"
+	for name, c := range map[string]struct {
+		args   []string
+		fields string
+	}{
+		"tenant apply": {[]string{"tenant", "apply", "--prune", "-f", yamlFile(t, `[{id: c, retention: 1d}, {id: a}]`)}, ofTenant},
+		"a dry run":    {[]string{"tenant", "apply", "--dry-run", "-f", yamlFile(t, `{id: b}`)}, "new"},
+		"tenant set":   {[]string{"tenant", "set", "a", "--retention", "30d"}, ofTenant},
+		"settings set": {[]string{"settings", "set", "default_tenant=e"}, "new, tenant_defaults.limits.new, tenant_defaults.new"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			code, output, changes := onNewerServer(t, c.args...)
+			require.Equal(t, exitFailed, code, output)
+			require.Contains(t, output, "("+c.fields+"): upgrade the muster command")
+			require.Empty(t, changes)
+		})
 	}
+}
+
+func TestOtherCommandsWorkWithANewerServer(t *testing.T) {
 	for name, c := range map[string]struct {
 		args           []string
 		change, output string
 	}{
-		"apply without a difference": {args: apply(sameA), output: "0 changed, 0 deleted, 1 unchanged"},
-		"apply with --prune":         {args: apply(sameA, "--prune"), change: `DELETE /api/v1/tenants/b "8" `},
-		"apply with omitted sections and a moved rule": {
-			args:   apply(`{id: a, ha: {}, relabel: [` + other + `,` + rule + `]}`),
-			change: putA + `"limits":{"new":{"x":[1]}},"new":9007199254740993,"relabel":[` + other + `,` + kept + `],` + rest,
-		},
-		"apply that removes ha and a rule": {
-			args: apply(`{id: a}`), output: "tenant a: " + lost + "ha.new, relabel[0].new",
-			change: `PUT /api/v1/tenants/a "7" {"limits":{"new":{"x":[1]}},"new":9007199254740993,` + rest,
-		},
-		"apply over a new value": {
-			args: apply(`{id: b}`), output: "shards adaptive -> default", change: `PUT /api/v1/tenants/b "8" {"new":{"x":1},"state":"active"}`,
-		},
-		"tenant set": {
-			args:   []string{"tenant", "set", "a", "--retention", "30d"},
-			change: putA + limits + `"relabel":[` + kept + `],"retention":"30d",` + rest,
-		},
-		"tenant set --relabel": {
-			args:   []string{"tenant", "set", "a", "--relabel", `[` + rule + `,` + rule + `]`},
-			change: putA + limits + `"relabel":[` + kept + `,` + rule + `],"retention":"20d",` + rest,
-		},
+		"apply without the tenants that have new fields": {args: []string{"tenant", "apply", "-f", yamlFile(t, `{id: c}`)}, output: "1 unchanged"},
 		"tenant create --if-not-exists": {
 			args: []string{"tenant", "create", "a", "--if-not-exists", "--retention", "20d", "--active-series", "6"}, output: "values of: limits.active_series.",
-		},
-		"settings set": {
-			args:   []string{"settings", "set", `tenant_defaults.limits={"active_series":1}`},
-			change: `PUT /api/v1/settings "2" {"default_tenant":"d","new":9007199254740993,"tenant_auth":"token","tenant_defaults":{"limits":{"active_series":1,"new":2},"new":1}}`,
-		},
-		"settings set that resets a new field and a section": {
-			args: []string{"settings", "set", "new=null", "tenant_defaults.limits=null"}, output: lost + "tenant_defaults.limits.new",
-			change: `PUT /api/v1/settings "2" {"default_tenant":"d","new":null,"tenant_auth":"token","tenant_defaults":{"limits":null,"new":1}}`,
 		},
 		"ring set": {
 			args:   []string{"ring", "set", "default", "--write-quorum", "one"},
@@ -131,7 +111,6 @@ func TestCommandsKeepTheFieldsOfANewerServer(t *testing.T) {
 			require.Zero(t, code, output)
 			require.Equal(t, c.change, strings.Join(changes, "\n"))
 			require.Contains(t, output, c.output)
-			require.Equal(t, strings.Contains(c.output, lost), strings.Contains(output, lost), output)
 		})
 	}
 }
