@@ -48,10 +48,6 @@ type metrics struct {
 func newMetrics(reg prometheus.Registerer) *metrics {
 	m := &metrics{tenants: map[string]bool{}, timed: map[string]bool{}}
 	f := promauto.With(reg)
-	// This constant gauge is kept because existing dashboards may query it.
-	f.NewGauge(prometheus.GaugeOpts{
-		Name: "muster_ingest_gives_way", Help: "Deprecated and constant: use muster_ingest_tenant_throttled.",
-	})
 	m.registerRequests(f)
 	m.registerSamples(f)
 	return m

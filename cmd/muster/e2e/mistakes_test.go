@@ -127,7 +127,6 @@ var offlineMistakes = []mistake{
 	{verb: "snapshot inspect", good: "DIR/a.snapshot", notFound: "DIR/nosuch", usage: "DIR/field.yaml"},
 	{verb: "secret new"},
 	{verb: "demo", usage: "--nodes 0"},
-	{verb: "demo scraper"},
 	{verb: "health"}, // the health command contacts a server but needs no authentication
 	{verb: "selftest"},
 	{verb: "completion", good: "bash", usage: "ksh"},

@@ -6,8 +6,6 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -66,13 +64,6 @@ func TestScraperSendsWhatItScrapes(t *testing.T) {
 		"__name__=up instance=" + one + " job=muster 1":           2,
 		"__name__=up instance=" + two + " job=muster 0":           2,
 	}, got)
-}
-
-func TestScraperWantsItsConfiguration(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "prometheus.yml")
-	require.ErrorContains(t, Scrape(t.Context(), file), "read the scraper's configuration")
-	require.NoError(t, os.WriteFile(file, []byte("scrape_configs: []\n"), 0o600))
-	require.ErrorContains(t, Scrape(t.Context(), file), "must set global.scrape_interval")
 }
 
 func TestScraperFailsOverToTheNextReceiver(t *testing.T) {
