@@ -73,7 +73,7 @@ type Set []Code
 // Has reports whether the set contains a code.
 func (s Set) Has(c Code) bool { return slices.Contains(s, c) }
 
-// Header lists a response's causes, separated by commas. Releases up to 0.7.0 do not send it.
+// Header lists a response's causes, separated by commas.
 const Header = "Muster-Causes"
 
 // none is the header's value for an empty set, because proxies may drop an empty header.
@@ -89,15 +89,14 @@ func (s Set) Write(h http.Header) {
 	h.Set(Header, cmp.Or(strings.Join(slices.Compact(texts), ","), none))
 }
 
-// Read returns the causes in the header, and whether the node has sent it.
-func Read(h http.Header) (s Set, found bool) {
-	values := h.Values(Header)
-	for text := range strings.SplitSeq(strings.Join(values, ","), ",") {
+// Read returns the causes in the header.
+func Read(h http.Header) (s Set) {
+	for text := range strings.SplitSeq(strings.Join(h.Values(Header), ","), ",") {
 		if text = strings.TrimSpace(text); text != "" && text != none {
 			s = append(s, Code(text))
 		}
 	}
-	return s, len(values) > 0
+	return s
 }
 
 // codedError is an error with its causes.

@@ -11,20 +11,17 @@ import (
 	"github.com/muster-metrics/muster/tsdb/budget"
 )
 
-func TestTheHeaderTellsNoCausesFromAnOlderNode(t *testing.T) {
+func TestTheHeaderCarriesEachCauseOnce(t *testing.T) {
 	h := http.Header{}
-	_, found := Read(h)
-	require.False(t, found)
+	require.Empty(t, Read(h))
 
 	Set{}.Write(h)
-	causes, found := Read(h)
-	require.True(t, found)
-	require.Empty(t, causes)
+	require.Equal(t, "none", h.Get(Header))
+	require.Empty(t, Read(h))
 
 	Set{NodesSilent, Incomplete, NodesSilent}.Write(h)
 	require.Equal(t, "incomplete,nodes_silent", h.Get(Header))
-	causes, _ = Read(h)
-	require.Equal(t, Set{Incomplete, NodesSilent}, causes)
+	require.Equal(t, Set{Incomplete, NodesSilent}, Read(h))
 }
 
 func TestCausesSurviveWrapping(t *testing.T) {

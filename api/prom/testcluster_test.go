@@ -232,7 +232,7 @@ func record(t testing.TB, h http.Handler, r *http.Request) reply {
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, r)
 	out := reply{code: w.Code, complete: w.Header().Get("Muster-Complete") == "true"}
-	out.causes, _ = cause.Read(w.Header())
+	out.causes = cause.Read(w.Header())
 	require.NoError(t, json.Unmarshal(w.Body.Bytes(), &out), "%s", w.Body)
 	return out
 }

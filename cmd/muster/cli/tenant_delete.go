@@ -33,7 +33,7 @@ func tenantDelete(std stdio) *cli.Command {
 
 type deletedTenant struct {
 	admin.Outcome
-	Series, Bytes *int64
+	Series, Bytes int64
 	Unmeasured    []string // nodes that did not report the tenant's size
 	Until         string
 }
@@ -41,10 +41,7 @@ type deletedTenant struct {
 // deletedTenant prints how much data was deleted and until when it can be restored. It writes to
 // stderr, because scripts parse the single line that every change prints to stdout.
 func (s stdio) deletedTenant(id string, a deletedTenant) {
-	if a.Series == nil || a.Bytes == nil {
-		return // older cluster versions do not report the size
-	}
-	amount := fmt.Sprintf("%d active series, %s on the nodes' disks", *a.Series, humanize.IBytes(uint64(*a.Bytes)))
+	amount := fmt.Sprintf("%d active series, %s on the nodes' disks", a.Series, humanize.IBytes(uint64(a.Bytes)))
 	if len(a.Unmeasured) > 0 {
 		amount += ", not counting " + strings.Join(a.Unmeasured, ", ")
 	}

@@ -15,14 +15,14 @@ import (
 	"github.com/muster-metrics/muster/api/usage"
 )
 
-// The mock marks its metric like release 0.8.0, which has no minimum of a day.
 func TestOnlyAnExplicitTimeCallsAMetricUnusedInLessThanADay(t *testing.T) {
 	token := filepath.Join(t.TempDir(), "token")
 	require.NoError(t, os.WriteFile(token, []byte("MUSTERT1.secret"), 0o600))
 	metrics := func(tracked time.Duration, args ...string) (out, msg string) {
 		now := time.Date(2027, 1, 10, 12, 0, 0, 0, time.UTC)
 		since := now.Add(-tracked)
-		report := usage.Metrics{Time: now, Start: since, End: now, TrackedSince: since, Metrics: []usage.Metric{{Name: "idle", UnusedSince: since}}}
+		report := usage.Metrics{Time: now, Start: since, End: now, TrackedSince: since, Metrics: []usage.Metric{{Name: "idle"}}}
+		report.MarkUnused(usage.MinUnused)
 		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode(report) }))
 		defer node.Close()
 		var stdout, stderr strings.Builder

@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -138,11 +137,12 @@ func (b *backup) asRelease080() {
 	require.NoError(b.t, os.Remove(filepath.Join(b.dir, walName)))
 }
 
-func olderNode(w http.ResponseWriter, r *http.Request, next http.Handler) {
-	if strings.HasPrefix(r.URL.Path, "/api/v1/export/") {
-		http.NotFound(w, r)
+// withoutStamps responds like a node that cannot prove that a range is unchanged.
+func withoutStamps(w http.ResponseWriter, r *http.Request, next http.Handler) {
+	if r.URL.Path == "/api/v1/export/stamp" {
+		w.Header().Set("Muster-Complete", "true")
+		_, _ = w.Write([]byte(`{"data":{"tenant_label":"tenant_id"}}`))
 		return
 	}
-	r.URL.RawQuery = strings.ReplaceAll(r.URL.RawQuery, "tenant_label", "unknown")
 	next.ServeHTTP(w, r)
 }

@@ -10,7 +10,6 @@ import (
 	"net/url"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"testing"
 
 	"github.com/klauspost/compress/snappy"
@@ -30,7 +29,7 @@ const (
 	scrapeMs  = hour / 6
 )
 
-// oneSeries is a node of release 0.8.0 whose only series has a sample every scrapeMs in some inclusive time ranges.
+// oneSeries is a node without stamps whose only series has a sample every scrapeMs in some inclusive time ranges.
 type oneSeries [][2]int64
 
 func (s oneSeries) between(mint, maxt int64) (times []int64) {
@@ -45,11 +44,13 @@ func (s oneSeries) between(mint, maxt int64) (times []int64) {
 }
 
 func (s oneSeries) send(_ context.Context, path string, query url.Values, body []byte) (*http.Response, error) {
-	if strings.HasPrefix(path, "/api/v1/export/") {
-		return &http.Response{StatusCode: http.StatusNotFound, Body: http.NoBody}, nil
-	}
 	out, err := s.series(query), error(nil)
-	if path == "/api/v1/read" {
+	switch path {
+	case "/api/v1/export/stamp":
+		out = []byte(`{"data":{"tenant_label":"tenant_id"}}`)
+	case "/api/v1/export/hidden":
+		out = []byte(`{"data":[]}`)
+	case "/api/v1/read":
 		out, err = s.read(body)
 	}
 	return &http.Response{StatusCode: http.StatusOK, Header: http.Header{"Muster-Complete": {"true"}}, Body: io.NopCloser(bytes.NewReader(out))}, err

@@ -55,7 +55,7 @@ func TestANodeThatIsBusyAtFirstAddsNoTenantLabel(t *testing.T) {
 		b.Intercept = nil
 		busy(w)
 	}
-	b.requireComplete(func(o *Options) { o.Client.SharedToken = true })
+	b.requireComplete()
 }
 
 func TestAnExportThatCannotSearchForHiddenSamplesWarnsOrFails(t *testing.T) {

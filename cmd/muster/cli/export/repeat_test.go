@@ -28,7 +28,7 @@ func TestARepeatAddsABacklogAndLateSeries(t *testing.T) {
 	for name, prepare := range map[string]func(*backup){
 		"unchanged":                    func(*backup) {},
 		"after a restart":              func(b *backup) { b.Restart() },
-		"through an older node":        func(b *backup) { b.Intercept = olderNode },
+		"without stamps":               func(b *backup) { b.Intercept = withoutStamps },
 		"in a directory of an old CLI": (*backup).asRelease080,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -58,7 +58,7 @@ func TestARepeatReadsOnlyTheChangedTimes(t *testing.T) {
 	require.Equal(t, 1, b.requireComplete().WrittenBlocks)
 	require.Equal(t, 1, b.Reads)
 
-	b.Intercept = olderNode
+	b.Intercept = withoutStamps
 	before = b.blocks()
 	b.requireComplete()
 	require.Len(t, before, b.Reads)
@@ -101,7 +101,7 @@ func TestTheTenantsValueWinsAndNoSampleIsRemoved(t *testing.T) {
 	b.add("h", apitest.Sample{T: b.now - 8*hour - 1, V: 7})
 	b.add("h", apitest.Sample{T: b.now - 8*hour + 1, H: counts(3)})
 	b.requireComplete()
-	b.Intercept = olderNode
+	b.Intercept = withoutStamps
 	require.Zero(t, b.requireComplete().WrittenBlocks)
 }
 

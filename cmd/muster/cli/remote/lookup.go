@@ -61,7 +61,7 @@ func (c *Client) lookup(ctx context.Context, name string, selector []*labels.Mat
 }
 
 // MayHaveSeries reports whether a selector may match a series in an inclusive time range. The error is an IncompleteError
-// only if it has found none. It selects series, because the label lookups of older releases miss late samples.
+// only if it has found none.
 func (c *Client) MayHaveSeries(ctx context.Context, selector []*labels.Matcher, mint, maxt int64) (bool, error) {
 	one := selecting("/api/v1/series", mint, maxt, selector)
 	one.query.Set("limit", "1")

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"strings"
 	"testing"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -186,25 +185,4 @@ func TestOnlyDeletionsThatHideSelectedSamplesArePending(t *testing.T) {
 	require.Equal(t, 1, pending(0, labels.MustNewMatcher(labels.MatchRegexp, "i", "x.*")), "a tenant cannot search the deleted values")
 	undo()
 	require.Zero(t, pending(0))
-}
-
-func TestAnOlderNodeCannotChangeTheLabelsUnnoticed(t *testing.T) {
-	n := newTenant(t)
-	n.Intercept = func(w http.ResponseWriter, r *http.Request, next http.Handler) {
-		r.URL.RawQuery = strings.ReplaceAll(r.URL.RawQuery, "tenant_label", "unknown")
-		next.ServeHTTP(w, r)
-	}
-	for _, shared := range []bool{false, true} {
-		for _, mode := range []remote.LabelMode{remote.LabelAdded, remote.LabelOmitted} {
-			c := n.Client()
-			c.TenantLabel = mode
-			c.SharedToken = shared
-			_, err := n.read(t, c.NewReader(nil))
-			if shared == (mode == remote.LabelAdded) {
-				require.NoError(t, err)
-			} else {
-				require.ErrorIs(t, err, remote.ErrOlderNode)
-			}
-		}
-	}
 }

@@ -69,7 +69,7 @@ func TestALongerQueryOffsetMovesTheEndBack(t *testing.T) {
 }
 
 func TestANewGroupIsFilledUntilItsFirstEvaluation(t *testing.T) {
-	unknown := rules.GroupSummary{Delay: "the group's owner n1 did not respond"} // older nodes send no cause
+	unknown := rules.GroupSummary{Delay: "the group's owner n1 did not respond", DelayCauses: cause.Set{cause.OwnerUnknown}}
 	waiting := rules.GroupSummary{LagSeconds: 9*60 + 1, Delay: "recording rules wait", DelayCauses: cause.Set{cause.RecordingWaits}}
 	for name, c := range map[string]struct {
 		states     []rules.GroupSummary

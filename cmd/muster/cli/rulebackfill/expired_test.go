@@ -98,7 +98,7 @@ func TestTheOldestPossibleSample(t *testing.T) {
 	} {
 		var tenant admin.Tenant
 		require.NoError(t, json.Unmarshal([]byte(c.tenant), &tenant))
-		listing := admin.ImportListing{Undoable: true, UndoableKeys: c.keys, Present: map[string][2]int64{"undone": {}}}
+		listing := admin.ImportListing{UndoableKeys: c.keys, Present: map[string][2]int64{"undone": {}}}
 		if c.imported.Blocks > 0 {
 			listing.Present["kept"] = [2]int64{t0 - 9*day, t0}
 		}
