@@ -101,7 +101,7 @@ func (d *demand) add(now time.Time) {
 func shareDemand(local Local, own reportedDemand, all []uint64, members int) {
 	s, ok := local.(Sharer)
 	if !ok || len(all) != len(own.tenants) {
-		return // a leader that runs an older release sends no cluster-wide sample rates
+		return
 	}
 	of := make(map[uint64]float64, len(all))
 	for i, tenant := range own.tenants {
@@ -120,8 +120,7 @@ func leaseTokens(local Local, node string, requests []*clusterpb.TokenRequest) (
 	return l.Lease(node, requests), true
 }
 
-// takeLeases passes the rate limit tokens that the leader granted to the local rate limiter. A
-// leader that runs an older release grants none.
+// takeLeases passes the rate limit tokens that the leader granted to the local rate limiter.
 func takeLeases(local Local, requests []*clusterpb.TokenRequest, answers []*clusterpb.TokenLease, asked time.Time) {
 	if l, ok := local.(Lender); ok && len(answers) == len(requests) {
 		l.SetLeases(requests, answers, asked)

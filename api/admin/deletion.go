@@ -23,7 +23,7 @@ type deletionOutcome struct {
 }
 
 // deleteTenant deletes a tenant. The deletion can be undone within deletion_delay, unless
-// `?now=true` is given. Older cluster versions delete immediately and do not report sizes.
+// `?now=true` is given.
 func (a *tenantAPI) deleteTenant(r *http.Request) (change, error) {
 	id := r.PathValue("id")
 	now, err := boolParameter(r, "now")

@@ -33,7 +33,7 @@ type ImportListing struct {
 	Deletions layout.Deletions `json:"deletions,omitempty"`
 	// Expiring is the result of layout.ExpiringOf.
 	Expiring layout.Deletions `json:"expiring,omitempty"`
-	// Undoable is true if the cluster numbers its imports.
+	// Undoable is always true. It is a remnant for 0.9.0, whose command otherwise does not number its imports.
 	Undoable bool `json:"undoable,omitzero"`
 }
 

@@ -33,8 +33,7 @@ type DeletedSeries struct {
 	Deletion *SeriesDeletion `json:"deletion,omitempty"`
 	// Matched is set for a dry run.
 	Matched *MatchedSeries `json:"matched,omitempty"`
-	// MatchedSeries is set for a real deletion, unless counting has failed or the request is a retry. Older CLIs
-	// would not print the ID beside Matched.
+	// MatchedSeries is set for a real deletion, unless counting has failed or the request is a retry.
 	MatchedSeries *int64 `json:"matched_series,omitempty"`
 	// Warnings name the storage that was not searched, the series that are hidden although the selectors may not
 	// match them, and the results of rules that stay.

@@ -211,7 +211,7 @@ func querySettingsOf(st *state.State) querySettings {
 }
 
 // apply writes the limits into the settings. Defaults are stored as nil, so that settings that
-// are read and written back do not change the state, even in a cluster of an older version.
+// are read and written back do not change the state.
 func (q querySettings) apply(s *clusterpb.Settings) error {
 	timeout, err := q.QueryTimeout.milliseconds("query_timeout")
 	if err != nil {

@@ -16,7 +16,7 @@ type Tenant struct {
 	ID    string `json:"id"`
 	State string `json:"state"`
 	specObject
-	// SeriesRetention is omitted while it is empty, because older clients refuse the field.
+	// SeriesRetention is omitted while it is empty.
 	SeriesRetention []RetentionEntry `json:"series_retention,omitempty"`
 
 	Ring    string `json:"ring"`
@@ -107,7 +107,7 @@ func (o specObject) spec(prefix string) (*clusterpb.TenantSpec, error) {
 		return nil, err
 	}
 	if o.Query != nil && o.Query.ExperimentalFunctions == nil {
-		o.Query = nil // omit empty query options, because older cluster versions do not support the field
+		o.Query = nil // empty query options are stored as nil, so that they do not change the state
 	}
 	spec := &clusterpb.TenantSpec{
 		RetentionMs: retention, BucketRetentionMs: inBucket, OutOfOrderWindowMs: outOfOrder, FutureWindowMs: future, Durability: o.Durability,

@@ -22,7 +22,7 @@ type TenantRing struct {
 	Since   string      `json:"since"`
 	Past    []pastRoute `json:"past"`
 	Version uint64      `json:"version"`
-	// Placement is set only in the response to a GET. Older releases omit it.
+	// Placement is set only in the response to a GET.
 	Placement *Placement `json:"placement,omitempty"`
 	// Disruption is set only in the response to a GET, while nodes have failed.
 	Disruption *clusterstatus.Disruption `json:"disruption,omitempty"`

@@ -124,7 +124,7 @@ func (a *credentialAPI) createToken(r *http.Request) (change, error) {
 		return change{}, bad("uses", "uses applies only to tokens with the role node")
 	case *o.Uses == 0:
 		return change{}, bad("uses", "uses 0: want at least 1")
-	case *o.Uses > 1: // leave the field unset for single-use tokens, the only kind that older releases support
+	case *o.Uses > 1: // the state stores 0 for a single-use token
 		t.Uses = *o.Uses
 	}
 	life, err := o.Expires.milliseconds("expires")

@@ -48,8 +48,7 @@ func (o *Status) addUnreachableAlertmanagers(live []*clusterpb.Health) {
 	}
 }
 
-// addFailedProbes reports the longest failure, so that the restart of one node does not hide an outage. A node of an
-// older release sends no probes, and is assumed to reach its Alertmanagers.
+// addFailedProbes reports the longest failure, so that the restart of one node does not hide an outage.
 func (o *Status) addFailedProbes(live []*clusterpb.Health, section string, failed failedProbes) {
 	nodes := slices.Sorted(maps.Keys(failed))
 	var node string

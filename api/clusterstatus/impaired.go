@@ -54,9 +54,6 @@ func FailingLinks(healths []*clusterpb.Health) (found []string) {
 
 func (s clusterView) checkLinks() check {
 	fine := "all responding nodes reach each other"
-	if slices.ContainsFunc(s.healths, func(h *clusterpb.Health) bool { return alive(h) && h.GetReport().GetSelfCheck() == nil }) {
-		fine = "no failing link is known; nodes with an older release do not check their links"
-	}
 	if len(s.st.Members()) < 2 {
 		fine = ""
 	}

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
@@ -60,7 +61,7 @@ func TestTheStatusNamesDamagedBlocksAndClosedTenants(t *testing.T) {
 		if !o.Healthy || !strings.Contains(strings.Join(o.Warnings, "\n"), "n1 has damaged blocks: 01X of tenant a (index is empty): the node skips them") {
 			t.Errorf("healthy %v, problems %q, warnings %q", o.Healthy, o.Problems, o.Warnings)
 		}
-		h.Report.ClosedTenants = []*clusterpb.ClosedTenant{{Tenant: "a", Cause: "too many open files"}}
+		health.ReportClosed(h.GetReport(), []string{"a"}, func(int) string { return "too many open files" })
 		o = statusOf(b.State(), []*clusterpb.Health{h}, "n1", nil, state.PlanSlots, time.Now())
 		if o.Healthy || !strings.Contains(strings.Join(o.Problems, "\n"), "tenant a: writes to 64 slots get 503, because n1 cannot open it: too many open files") {
 			t.Errorf("healthy %v, problems %q", o.Healthy, o.Problems)

@@ -78,8 +78,8 @@ func (c *ClusterQueries) List(ctx context.Context, who Caller) QueryList {
 	return all
 }
 
-// listRecent merges the members' records. It does not report missing members, because older releases
-// reject the request, and the list of running queries already names the unreachable members.
+// listRecent merges the members' records. It does not report missing members, because the
+// list of running queries already names the unreachable members.
 func (c *ClusterQueries) listRecent(ctx context.Context, who Caller) *RecentQueries {
 	answers, _ := c.recent.DoAll(ctx, who)
 	var all RecentQueries

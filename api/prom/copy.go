@@ -20,8 +20,7 @@ const (
 
 var errOneTenant = errors.New("the request must name one tenant")
 
-// applyCopyOptions reads CopyHeader and the parameter tenant_label. The response repeats the parameter in a header,
-// because older releases ignore it.
+// applyCopyOptions reads CopyHeader and the parameter tenant_label.
 func (s *scope) applyCopyOptions(w http.ResponseWriter, r *http.Request) error {
 	s.forCopy = r.Header.Get(CopyHeader) != ""
 	if !s.forCopy {
@@ -35,7 +34,7 @@ func (s *scope) applyCopyOptions(w http.ResponseWriter, r *http.Request) error {
 		return badParam("tenant_label", errOneTenant)
 	default:
 		s.tenantLabel = mode
-		w.Header().Set("Muster-Tenant-Label", mode)
+		w.Header().Set("Muster-Tenant-Label", mode) // remnant for 0.9.0, whose command checks it
 	}
 	return nil
 }

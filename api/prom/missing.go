@@ -66,7 +66,7 @@ func incompleteText(st *state.State, silent []string, all []missingPart) string 
 }
 
 // unresponsiveText returns a phrase that lists unresponsive nodes, such as "n1 and n2 do not
-// answer". The command line of releases up to 0.7.0 matches on "not answer".
+// answer".
 func unresponsiveText(nodes []string) string {
 	last := len(nodes) - 1
 	if last == 0 {

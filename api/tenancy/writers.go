@@ -164,7 +164,7 @@ func (l *WriterLog) Note(w Writer) {
 type CurrentWriter struct {
 	Writer
 	Age time.Duration `json:"age"`
-	// FirstAge is the time since the first write after its last long pause. Older releases omit it.
+	// FirstAge is the time since the first write after its last long pause.
 	FirstAge time.Duration `json:"first_age,omitempty"`
 }
 

@@ -23,7 +23,7 @@ type retentionQuery struct {
 }
 
 // RetentionSizes measures a tenant's recent samples by the first matching entry of a list. It also returns the members
-// that did not respond, which include members of releases that lack this request.
+// that did not respond.
 func (r *Reporter) RetentionSizes(ctx context.Context, tenant string, list *clusterpb.SeriesRetention) (sizes []admin.EntrySizes, missing []string) {
 	encoded, _ := list.MarshalVT() // the message has no field that can fail
 	answers, missing := r.retention.DoTogether(ctx, func(answering []string) retentionQuery { return retentionQuery{r.moment(answering), tenant, encoded} })

@@ -161,8 +161,7 @@ func (g *Directory) isNewer(k *clusterpb.KnownGeneration) bool {
 
 // HearLeader is like Hear for a response from the leader, which also decides whether this process
 // is the real node or a clone on a copied data directory. The process is accepted without a check
-// if the leader runs an older release, which sends no generation number, or if this directory has
-// none.
+// if the leader knows no generation number, or if this directory has none.
 func (g *Directory) HearLeader(k *clusterpb.KnownGeneration, by string) {
 	g.settled.Store(k == nil || k.GetProcess() == g.cfg.Process || g.number.Load() == 0)
 	g.Hear(k, by)

@@ -28,5 +28,5 @@
 // If two copies of a data directory are identical, the first to start counts as the real node, because
 // a stopped node may have been moved to another machine. After a start, Raft exchanges no messages
 // until the voters have had time to report the generation that they know. A rollback of all nodes to
-// the same moment cannot be detected. Older releases report no generation and are never checked.
+// the same moment cannot be detected.
 package generation

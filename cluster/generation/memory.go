@@ -78,7 +78,7 @@ const (
 )
 
 // compare reports whether the sender of a heartbeat report has a current, rolled-back or copied
-// data directory. Older releases report no generation number and always count as current.
+// data directory. A report without a generation number counts as current.
 func (d Seen) compare(r *clusterpb.Report, now time.Time, fresh time.Duration) Standing {
 	other := r.GetProcess() != d.Process
 	runs := other && !d.heard.IsZero() && now.Sub(d.heard) <= fresh

@@ -23,7 +23,7 @@ func TestReportsAreComparedWithWhatIsKnownOfTheirDirectory(t *testing.T) {
 		{"nothing is known", Seen{}, 10, 1, 1, Current},
 		{"the same process", known, 11, 1, 1, Current},
 		{"a late report", known, 9, 1, 1, Current},
-		{"an older release", known, 0, 2, 1, Current},
+		{"no generation", known, 0, 2, 1, Current},
 		{"another directory", known, 1, 2, 2, Current},
 		{"a restart a moment ago", known, 11, 2, 1, Restarted},
 		{"a restart", silent, 11, 2, 1, Current},

@@ -106,7 +106,7 @@ func TestATenantThatTooFewNodesCanOpenIsNamed(t *testing.T) {
 	healths := healthsOf(h.state)
 	for closed, want := range []int{0, 0, 1, 1} {
 		if closed > 0 {
-			healths[closed-1].Report.ClosedTenants = []*clusterpb.ClosedTenant{{Tenant: "a", Cause: "input/output error"}, {Tenant: "gone"}}
+			ReportClosed(healths[closed-1].GetReport(), []string{"a", "gone"}, func(int) string { return "input/output error" })
 		}
 		got := ClosedTenants(h.state, healths)
 		if len(got) != want || want > 0 && (got[0].Tenant != "a" || got[0].Slots == 0 || len(got[0].Nodes) != closed || got[0].Cause != "input/output error") {

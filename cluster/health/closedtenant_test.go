@@ -14,15 +14,12 @@ import (
 // heartbeat.
 func TestATenantThatHeartbeatsCannotNameIsNotHealthy(t *testing.T) {
 	for name, c := range map[string]struct {
-		others       int
-		olderRelease bool
-		exact        bool
+		others int
+		exact  bool
 	}{
-		"it is named":           {others: maxClosedCauses - 1, exact: true},
-		"it has a short name":   {others: maxClosedNames - 1, exact: true},
-		"there are too many":    {others: 2 * maxClosedNames},
-		"an older release":      {others: maxClosedCauses, olderRelease: true},
-		"it names all it knows": {others: maxClosedCauses - 2, olderRelease: true, exact: true},
+		"it is named":         {others: maxClosedCauses - 1, exact: true},
+		"it has a short name": {others: maxClosedNames - 1, exact: true},
+		"there are too many":  {others: 2 * maxClosedNames},
 	} {
 		t.Run(name, func(t *testing.T) {
 			k := keepersAt(t, 3, 3)
@@ -39,9 +36,6 @@ func TestATenantThatHeartbeatsCannotNameIsNotHealthy(t *testing.T) {
 				var part clusterpb.Report
 				ReportClosed(&part, append(closed, "z"), func(int) string { return "input/output error" })
 				require.Less(t, proto.Size(&part), 800)
-				if c.olderRelease {
-					part.ClosedShortNames, part.ClosedTenantsTotal = nil, 0
-				}
 				proto.Merge(h.GetReport(), &part)
 			}
 			found := CoverageOf(k.state, healths, k.now).Of(Unavailable)

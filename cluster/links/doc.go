@@ -25,7 +25,7 @@
 //
 // If most voters cannot call the leader, another leads within 20 seconds. Queries that do not need a silent member
 // wait for it less than 3 seconds. An impaired node loses its vote, its slots, its rules and its uploads like a node
-// that is down. All of this needs release 0.7.0 on every member.
+// that is down.
 //
 // # Readiness
 //

@@ -41,7 +41,7 @@ var errNoResponse = errors.New("no response")
 // link holds the results of the pings to and from one member.
 type link struct {
 	process   uint64
-	condition *clusterpb.Condition // nil for older releases
+	condition *clusterpb.Condition // nil until the member's process has sent it
 	// heard is the round of the member's last message, and called the round of its last request.
 	heard, called int
 	// vouchingSince and vouched are the rounds of the first and last of its latest consecutive messages with a vouch.

@@ -35,7 +35,7 @@ type Config struct {
 	Applied func() uint64
 	// Stall returns the age of the oldest unfinished disk operation.
 	Stall func() time.Duration
-	// Ping sends this node's condition to a member, and returns the member's, which is nil for older releases.
+	// Ping sends this node's condition to a member, and returns the member's.
 	Ping func(ctx context.Context, node string, own *clusterpb.Condition) (*clusterpb.Condition, error)
 	Log  *slog.Logger
 }
@@ -124,7 +124,6 @@ func (m *Monitor) ping(ctx context.Context, node string, timeout time.Duration) 
 	if err == nil {
 		l.responded = true
 		m.hear(l, condition)
-		l.condition = condition // nil after a downgrade
 		if !m.isSlow(l) {
 			l.setSkipped(false)
 		}

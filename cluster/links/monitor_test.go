@@ -59,7 +59,6 @@ func TestALeaderAbandonsItsTermOnlyIfAnotherWouldDoBetter(t *testing.T) {
 		err   error
 		want  int32
 	}{
-		"older releases":   {calls: true},
 		"a closed port":    {want: 1},
 		"its links fail":   {calls: true, own: &clusterpb.Condition{ReachesVoters: true}, err: errNoResponse, want: 1},
 		"all links fail":   {calls: true, own: &clusterpb.Condition{}, err: errNoResponse},

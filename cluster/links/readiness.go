@@ -63,7 +63,7 @@ func (m *Monitor) HearLeader(all []*clusterpb.Health) {
 			continue
 		}
 		l.running = health.Works(h) || h.GetImpaired() != nil
-		// Older releases and unreachable members report a restart only to the leader.
+		// Unreachable members report a restart only to the leader.
 		if health.HeardWithin(h, health.RecentContact(h)) {
 			l.setProcess(h.GetReport().GetProcess())
 		}

@@ -106,7 +106,7 @@ func TestAMistakenListIsRefusedOrCanBeCorrected(t *testing.T) {
 		typo := strings.Replace(keptList, ".+:.+", ".+;.+", 1)
 		out, msg, _ := b.try(0, "tenant", "set", "a", "--series-retention", typo, "--dry-run")
 		require.Regexp(t, `(?s)\n0 +5y +\S+ +0 .*\n1 +20d +\S+ +\d+ +all other series`, out)
-		for _, text := range []string{"series_retention[0] applies to no series", shortenedText, `read further back`, `"job:slo"`, "0.7.0 fails"} {
+		for _, text := range []string{"series_retention[0] applies to no series", shortenedText, `read further back`, `"job:slo"`} {
 			require.Contains(t, msg, text)
 		}
 		require.Empty(t, b.steps())
