@@ -216,7 +216,7 @@ func TestDialTurnsAwayFromAnImpostor(t *testing.T) {
 		})
 	}
 	t.Run("no protocol", func(t *testing.T) {
-		if _, err := d1.dial(t.Context(), ProtocolRaft, impostor(t, with(b.node("n2"))), "n2", ""); err == nil || !strings.Contains(err.Error(), "does not support raft/1") {
+		if _, err := d1.dial(t.Context(), ProtocolRaft, impostor(t, with(b.node("n2"))), "n2", ""); err == nil || !strings.Contains(err.Error(), "does not support raft/2") {
 			t.Errorf("error %v", err)
 		}
 	})
