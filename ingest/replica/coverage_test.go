@@ -13,9 +13,9 @@ import (
 )
 
 // judgeAt returns the outcome of an HA duplicate check for a sample at time t, given the preferred
-// sender.
+// sender. The sample is from the other of the senders 1 and 2.
 func judgeAt(s *seriesCoverage, preferred uint32, t, now int64) peerpb.Outcome {
-	return s.judge(&question{preferred: preferred, t: t, dueBefore: t, now: now, failover: 30_000}, &lastAsked{})
+	return s.judge(&question{Asker: wire.Asker{ID: 3 - preferred}, preferred: preferred, t: t, dueBefore: t, now: now, failover: 30_000}, &lastAsked{})
 }
 
 func TestWhatASenderCovers(t *testing.T) {
