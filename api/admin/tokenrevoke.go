@@ -23,7 +23,7 @@ type Revocation struct {
 // RevokedUse describes the last use of a revoked tenant token.
 type RevokedUse struct {
 	LastUse
-	// Writing is true if senders still write with the token. It is nil while that is undecided, and from release 0.8.0.
+	// Writing is true if senders still write with the token. It is nil while that is undecided.
 	Writing *bool `json:"writing,omitempty"`
 	// Replacement is the token from a later rotation that was used last.
 	Replacement *Replacement `json:"replacement,omitempty"`

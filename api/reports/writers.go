@@ -133,7 +133,6 @@ func activityOf(w tenancy.CurrentWriter, accepted []tokenuse.Writes) tokenuse.Ac
 func mergeWriters(all []tenancy.CurrentWriter) []tenancy.CurrentWriter {
 	merged := map[tenancy.Writer]tenancy.CurrentWriter{}
 	for _, w := range all {
-		w.FirstAge = max(w.FirstAge, w.Age)
 		if other, known := merged[w.Writer]; known {
 			w.Age = min(w.Age, other.Age)
 			w.FirstAge = max(w.FirstAge, other.FirstAge)

@@ -39,7 +39,7 @@ type uploaderList struct {
 
 func (l uploaderList) digest() uint64 { return xxhash.Sum64(fmt.Append(nil, l)) }
 
-// uploaders records the block IDs that members have created. It has its own file, which a downgrade leaves intact.
+// uploaders records the block IDs that members have created. It has its own file.
 type uploaders struct {
 	path    string
 	log     *slog.Logger

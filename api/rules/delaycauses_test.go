@@ -9,7 +9,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/ruler"
 )
 
-func TestADelayHasCausesFromCurrentAndOlderOwners(t *testing.T) {
+func TestADelayHasCausesInAnyWording(t *testing.T) {
 	causes := func(s groupState) cause.Set {
 		s.Running = true
 		g := &Group{definition: ruler.Definition{}}
@@ -23,5 +23,4 @@ func TestADelayHasCausesFromCurrentAndOlderOwners(t *testing.T) {
 	require.Equal(t, both, current(ruler.GroupStatus{Delay: "another wording", AlertsHeld: true, RecordingWaits: true}))
 	require.Equal(t, cause.Set{cause.Other}, current(ruler.GroupStatus{Delay: `waiting for the results of group "held, because"`}))
 	require.Empty(t, current(ruler.GroupStatus{}))
-	require.Equal(t, both, causes(groupState{Delay: "6 alerts are held, because their samples are outstanding; recording rules wait for n1"}))
 }
