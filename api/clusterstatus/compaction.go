@@ -36,7 +36,7 @@ func compactionLag(c *clusterpb.Compaction, now int64) time.Duration {
 }
 
 func compactionStatusOf(healths []*clusterpb.Health, now int64) *CompactionStatus {
-	// A node that is not ready may only be waiting, as after an upgrade from release 0.6.0.
+	// A node that is not ready may only be waiting, as after a restore.
 	compacts := func(h *clusterpb.Health) bool { return compactionOf(h) != nil && compactionOf(h).GetDenied() == "" }
 	if !slices.ContainsFunc(healths, compacts) {
 		return nil

@@ -112,8 +112,7 @@ const seriesPerCPU = 1000
 
 // moveRate returns how many new series per second slot moves may create on each store: the
 // configured rate, capped at seriesPerCPU per CPU of the smallest live member, so that a move
-// leaves CPU time for writes. A member that runs an older release reports no CPU count and is
-// assumed to have one CPU.
+// leaves CPU time for writes.
 func moveRate(setting int64, healths []*clusterpb.Health, fresh time.Duration) float64 {
 	rate := float64(setting)
 	for _, h := range healths {

@@ -153,9 +153,8 @@ func call[T any](ctx context.Context, m *Client, node, method string, req any, h
 
 // receive runs a gRPC call as a stream, even if it has a single response, because the generated unary
 // client would not expose the header before the response. It returns true if the header arrived, which
-// shows that the member is alive. Members send the header as soon as they have received the request;
-// older releases send it with the first response. The timeout is paused while the handle callback
-// runs.
+// shows that the member is alive. Members send the header as soon as they have received the request.
+// The timeout is paused while the handle callback runs.
 func receive[T any](ctx context.Context, m *Client, node, method string, req any, timer *time.Timer, handle func(*T) error) (alive bool, err error) {
 	if err := ctx.Err(); err != nil {
 		return false, err

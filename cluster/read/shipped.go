@@ -44,7 +44,7 @@ func (r *Reader) markShipped(req *peerpb.SelectRequest, send func(*peerpb.Select
 }
 
 // SharedBucket returns the ID of a bucket that holds all samples that the given series streams have
-// received so far, or "" if there is no such bucket. Older releases never report a bucket.
+// received so far, or "" if there is no such bucket.
 func SharedBucket(sets []*RemoteSeries) (id string) {
 	for i, r := range sets {
 		if i > 0 && r.shippedTo != id {

@@ -231,7 +231,8 @@ var notReadable = &peerpb.Interval{MaxTime: math.MaxInt64 / 2}
 // onDifference for each tenant whose digests differ from the local ones. It records in gaps the
 // time ranges for which the member may have lost samples.
 func (h *fetcher) compare(ctx context.Context, c comparison, keys []tsdb.Key, gaps copyGaps, onDifference func(difference) error) error {
-	req := &peerpb.DigestsRequest{Times: timesOf(c.minutes), Slots: &peerpb.Slots{Total: uint32(c.slots.Total), Set: c.slots.Bits}, Store: c.kept, OfChunks: c.chunksFirst, Keepalives: true}
+	req := &peerpb.DigestsRequest{Times: timesOf(c.minutes), Slots: &peerpb.Slots{Total: uint32(c.slots.Total), Set: c.slots.Bits}, Store: c.kept, OfChunks: c.chunksFirst}
+	req.Keepalives = true // remnant for 0.9.0
 	for _, k := range keys {
 		req.Tenants = append(req.Tenants, &peerpb.TenantKey{Tenant: k.Tenant, Incarnation: k.Incarnation})
 	}

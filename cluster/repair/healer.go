@@ -257,7 +257,7 @@ func (h *Healer) collectMissed(ctx context.Context) (out []missedList, complete 
 		if err != nil { // the member keeps its list of missed minutes, so the next round can request it again
 			h.cfg.Log.Debug("failed to get missed minutes from member", "member", node, "err", err)
 			complete = false
-			if stores[i].GetWrittenTo() != 0 && health.HeardWithin(m, health.ContactTimeout(m)) { // older releases send no range
+			if stores[i].GetWrittenTo() != 0 && health.HeardWithin(m, health.ContactTimeout(m)) {
 				h.summaries.current[node] = summaryOf(stores[i])
 			}
 			continue

@@ -118,7 +118,7 @@ func (s *Server) Digests(r *peerpb.DigestsRequest, stream grpc.ServerStreamingSe
 	ctx := pace.WithProgress(stream.Context(), func() { s.steps.Add(1) })
 	for _, t := range r.GetTenants() {
 		key := tsdb.Key{Tenant: t.GetTenant(), Incarnation: t.GetIncarnation()}
-		stop := s.keepAlive(r, stream)
+		stop := s.keepAlive(stream)
 		out, err := s.digestTenant(ctx, r, key, in)
 		stop()
 		if err != nil {

@@ -85,10 +85,7 @@ const keepaliveInterval = defaultRecvTimeout / 10
 
 // keepAlive sends keepalives while the running digest computation makes progress, which may be another request's
 // that this request waits for. The caller must not use the stream until stop has returned.
-func (s *Server) keepAlive(r *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) (stop func()) {
-	if !r.GetKeepalives() {
-		return func() {}
-	}
+func (s *Server) keepAlive(stream grpc.ServerStreamingServer[peerpb.TenantDigest]) (stop func()) {
 	quit, done := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(done)

@@ -53,14 +53,13 @@ func (s slowSet) Next() bool {
 func TestADigestTimesOutOnlyWithoutProgress(t *testing.T) {
 	const slow = 2 * defaultRecvTimeout / series
 	for name, c := range map[string]struct {
-		delay         time.Duration
-		queued, older bool
-		want          error
+		delay  time.Duration
+		queued bool
+		want   error
 	}{
-		"large":                               {delay: slow},
-		"behind another request":              {delay: slow, queued: true},
-		"hung disk":                           {delay: time.Hour, want: errRecvTimeout},
-		"an older release gets no keepalives": {delay: slow, older: true, want: errRecvTimeout},
+		"large":                  {delay: slow},
+		"behind another request": {delay: slow, queued: true},
+		"hung disk":              {delay: time.Hour, want: errRecvTimeout},
 	} {
 		t.Run(name, func(t *testing.T) {
 			testkit.Long(t)
@@ -72,9 +71,8 @@ func TestADigestTimesOutOnlyWithoutProgress(t *testing.T) {
 				}
 				b.missing("n2", "n2", from, 2)
 				b.down["n3"] = true
-				server := NewServer(b.State, slowData{n1.DB, c.delay}, n1.marks, n1.missed, nil)
+				server := NewServer(b.State, slowData{n1.DB, c.delay}, n1.marks, n1.missed, n1.custodian.Kept)
 				b.serve(n1, stubDigests{digests: func(r *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
-					r.Keepalives = r.Keepalives && !c.older
 					if c.queued {
 						go server.Digests(r, discardedDigests{stream})
 						time.Sleep(time.Second)

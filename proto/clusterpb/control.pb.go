@@ -212,7 +212,7 @@ func (x Dismissal_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Dismissal_Kind.Descriptor instead.
 func (Dismissal_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{69, 0}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{68, 0}
 }
 
 type ProposeRequest struct {
@@ -595,8 +595,6 @@ type Report struct {
 	RefusedTenants []*RefusedTenant `protobuf:"bytes,150,rep,name=refused_tenants,json=refusedTenants,proto3" json:"refused_tenants,omitempty"`
 	// Other current causes of sample loss at this node, largest first.
 	TenantLosses []*TenantLoss `protobuf:"bytes,159,rep,name=tenant_losses,json=tenantLosses,proto3" json:"tenant_losses,omitempty"`
-	// Unused since release 0.10.0.
-	UnpromotedAttributes []*UnpromotedAttributes `protobuf:"bytes,195,rep,name=unpromoted_attributes,json=unpromotedAttributes,proto3" json:"unpromoted_attributes,omitempty"`
 	// The first few tenants that have sent OTLP deltas in the last minutes, and whose OTLP scopes were merged.
 	DeltaMetrics []*TenantMetric `protobuf:"bytes,196,rep,name=delta_metrics,json=deltaMetrics,proto3" json:"delta_metrics,omitempty"`
 	MergedScopes []*TenantMetric `protobuf:"bytes,197,rep,name=merged_scopes,json=mergedScopes,proto3" json:"merged_scopes,omitempty"`
@@ -1089,13 +1087,6 @@ func (x *Report) GetRefusedTenants() []*RefusedTenant {
 func (x *Report) GetTenantLosses() []*TenantLoss {
 	if x != nil {
 		return x.TenantLosses
-	}
-	return nil
-}
-
-func (x *Report) GetUnpromotedAttributes() []*UnpromotedAttributes {
-	if x != nil {
-		return x.UnpromotedAttributes
 	}
 	return nil
 }
@@ -3398,65 +3389,10 @@ func (x *TenantLoss) GetCount() uint64 {
 	return 0
 }
 
-// UnpromotedAttributes lists the attributes that a tenant's OTLP resources without a
-// service.instance.id have had in the last minutes, and that tell resources apart but are not labels.
-type UnpromotedAttributes struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// Empty if the request's tenant does not exist, because a label names each series' tenant.
-	Tenant        string   `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	Attributes    []string `protobuf:"bytes,2,rep,name=attributes,proto3" json:"attributes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *UnpromotedAttributes) Reset() {
-	*x = UnpromotedAttributes{}
-	mi := &file_clusterpb_control_proto_msgTypes[33]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *UnpromotedAttributes) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*UnpromotedAttributes) ProtoMessage() {}
-
-func (x *UnpromotedAttributes) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[33]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use UnpromotedAttributes.ProtoReflect.Descriptor instead.
-func (*UnpromotedAttributes) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{33}
-}
-
-func (x *UnpromotedAttributes) GetTenant() string {
-	if x != nil {
-		return x.Tenant
-	}
-	return ""
-}
-
-func (x *UnpromotedAttributes) GetAttributes() []string {
-	if x != nil {
-		return x.Attributes
-	}
-	return nil
-}
-
 // TenantMetric names one of a tenant's metrics as an example.
 type TenantMetric struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// See UnpromotedAttributes.tenant.
+	// Empty if the request's tenant does not exist, because a label names each series' tenant.
 	Tenant        string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	Metric        string `protobuf:"bytes,2,opt,name=metric,proto3" json:"metric,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3465,7 +3401,7 @@ type TenantMetric struct {
 
 func (x *TenantMetric) Reset() {
 	*x = TenantMetric{}
-	mi := &file_clusterpb_control_proto_msgTypes[34]
+	mi := &file_clusterpb_control_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3477,7 +3413,7 @@ func (x *TenantMetric) String() string {
 func (*TenantMetric) ProtoMessage() {}
 
 func (x *TenantMetric) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[34]
+	mi := &file_clusterpb_control_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3490,7 +3426,7 @@ func (x *TenantMetric) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantMetric.ProtoReflect.Descriptor instead.
 func (*TenantMetric) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{34}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *TenantMetric) GetTenant() string {
@@ -3522,7 +3458,7 @@ type RefusedTenant struct {
 
 func (x *RefusedTenant) Reset() {
 	*x = RefusedTenant{}
-	mi := &file_clusterpb_control_proto_msgTypes[35]
+	mi := &file_clusterpb_control_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3534,7 +3470,7 @@ func (x *RefusedTenant) String() string {
 func (*RefusedTenant) ProtoMessage() {}
 
 func (x *RefusedTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[35]
+	mi := &file_clusterpb_control_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3547,7 +3483,7 @@ func (x *RefusedTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusedTenant.ProtoReflect.Descriptor instead.
 func (*RefusedTenant) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{35}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RefusedTenant) GetTenant() string {
@@ -3601,7 +3537,7 @@ type Repair struct {
 
 func (x *Repair) Reset() {
 	*x = Repair{}
-	mi := &file_clusterpb_control_proto_msgTypes[36]
+	mi := &file_clusterpb_control_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3613,7 +3549,7 @@ func (x *Repair) String() string {
 func (*Repair) ProtoMessage() {}
 
 func (x *Repair) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[36]
+	mi := &file_clusterpb_control_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3626,7 +3562,7 @@ func (x *Repair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repair.ProtoReflect.Descriptor instead.
 func (*Repair) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{36}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Repair) GetSinceMs() int64 {
@@ -3708,7 +3644,7 @@ type Gap struct {
 
 func (x *Gap) Reset() {
 	*x = Gap{}
-	mi := &file_clusterpb_control_proto_msgTypes[37]
+	mi := &file_clusterpb_control_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3720,7 +3656,7 @@ func (x *Gap) String() string {
 func (*Gap) ProtoMessage() {}
 
 func (x *Gap) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[37]
+	mi := &file_clusterpb_control_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3733,7 +3669,7 @@ func (x *Gap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gap.ProtoReflect.Descriptor instead.
 func (*Gap) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{37}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Gap) GetRing() uint64 {
@@ -3822,7 +3758,7 @@ type Watermark struct {
 
 func (x *Watermark) Reset() {
 	*x = Watermark{}
-	mi := &file_clusterpb_control_proto_msgTypes[38]
+	mi := &file_clusterpb_control_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3834,7 +3770,7 @@ func (x *Watermark) String() string {
 func (*Watermark) ProtoMessage() {}
 
 func (x *Watermark) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[38]
+	mi := &file_clusterpb_control_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3847,7 +3783,7 @@ func (x *Watermark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Watermark.ProtoReflect.Descriptor instead.
 func (*Watermark) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{38}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Watermark) GetRevision() uint64 {
@@ -3890,7 +3826,7 @@ type MissedStore struct {
 
 func (x *MissedStore) Reset() {
 	*x = MissedStore{}
-	mi := &file_clusterpb_control_proto_msgTypes[39]
+	mi := &file_clusterpb_control_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3902,7 +3838,7 @@ func (x *MissedStore) String() string {
 func (*MissedStore) ProtoMessage() {}
 
 func (x *MissedStore) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[39]
+	mi := &file_clusterpb_control_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3915,7 +3851,7 @@ func (x *MissedStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissedStore.ProtoReflect.Descriptor instead.
 func (*MissedStore) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{39}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *MissedStore) GetStore() []byte {
@@ -3974,7 +3910,7 @@ type DamagedBlock struct {
 
 func (x *DamagedBlock) Reset() {
 	*x = DamagedBlock{}
-	mi := &file_clusterpb_control_proto_msgTypes[40]
+	mi := &file_clusterpb_control_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3986,7 +3922,7 @@ func (x *DamagedBlock) String() string {
 func (*DamagedBlock) ProtoMessage() {}
 
 func (x *DamagedBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[40]
+	mi := &file_clusterpb_control_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3999,7 +3935,7 @@ func (x *DamagedBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamagedBlock.ProtoReflect.Descriptor instead.
 func (*DamagedBlock) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{40}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *DamagedBlock) GetTenant() string {
@@ -4041,7 +3977,7 @@ type ClosedTenant struct {
 
 func (x *ClosedTenant) Reset() {
 	*x = ClosedTenant{}
-	mi := &file_clusterpb_control_proto_msgTypes[41]
+	mi := &file_clusterpb_control_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4053,7 +3989,7 @@ func (x *ClosedTenant) String() string {
 func (*ClosedTenant) ProtoMessage() {}
 
 func (x *ClosedTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[41]
+	mi := &file_clusterpb_control_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4066,7 +4002,7 @@ func (x *ClosedTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClosedTenant.ProtoReflect.Descriptor instead.
 func (*ClosedTenant) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{41}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ClosedTenant) GetTenant() string {
@@ -4109,7 +4045,7 @@ type KnownGeneration struct {
 
 func (x *KnownGeneration) Reset() {
 	*x = KnownGeneration{}
-	mi := &file_clusterpb_control_proto_msgTypes[42]
+	mi := &file_clusterpb_control_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4121,7 +4057,7 @@ func (x *KnownGeneration) String() string {
 func (*KnownGeneration) ProtoMessage() {}
 
 func (x *KnownGeneration) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[42]
+	mi := &file_clusterpb_control_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4134,7 +4070,7 @@ func (x *KnownGeneration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KnownGeneration.ProtoReflect.Descriptor instead.
 func (*KnownGeneration) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{42}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *KnownGeneration) GetGeneration() uint64 {
@@ -4209,7 +4145,7 @@ type KeptStore struct {
 
 func (x *KeptStore) Reset() {
 	*x = KeptStore{}
-	mi := &file_clusterpb_control_proto_msgTypes[43]
+	mi := &file_clusterpb_control_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4221,7 +4157,7 @@ func (x *KeptStore) String() string {
 func (*KeptStore) ProtoMessage() {}
 
 func (x *KeptStore) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[43]
+	mi := &file_clusterpb_control_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4234,7 +4170,7 @@ func (x *KeptStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptStore.ProtoReflect.Descriptor instead.
 func (*KeptStore) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{43}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *KeptStore) GetStore() uint32 {
@@ -4287,7 +4223,7 @@ type TokenRequest struct {
 
 func (x *TokenRequest) Reset() {
 	*x = TokenRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[44]
+	mi := &file_clusterpb_control_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4299,7 +4235,7 @@ func (x *TokenRequest) String() string {
 func (*TokenRequest) ProtoMessage() {}
 
 func (x *TokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[44]
+	mi := &file_clusterpb_control_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4312,7 +4248,7 @@ func (x *TokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenRequest.ProtoReflect.Descriptor instead.
 func (*TokenRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{44}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *TokenRequest) GetTenant() uint64 {
@@ -4377,7 +4313,7 @@ type TokenLease struct {
 
 func (x *TokenLease) Reset() {
 	*x = TokenLease{}
-	mi := &file_clusterpb_control_proto_msgTypes[45]
+	mi := &file_clusterpb_control_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4389,7 +4325,7 @@ func (x *TokenLease) String() string {
 func (*TokenLease) ProtoMessage() {}
 
 func (x *TokenLease) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[45]
+	mi := &file_clusterpb_control_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4402,7 +4338,7 @@ func (x *TokenLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenLease.ProtoReflect.Descriptor instead.
 func (*TokenLease) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{45}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *TokenLease) GetTokens() uint64 {
@@ -4443,7 +4379,7 @@ type Guards struct {
 
 func (x *Guards) Reset() {
 	*x = Guards{}
-	mi := &file_clusterpb_control_proto_msgTypes[46]
+	mi := &file_clusterpb_control_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4455,7 +4391,7 @@ func (x *Guards) String() string {
 func (*Guards) ProtoMessage() {}
 
 func (x *Guards) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[46]
+	mi := &file_clusterpb_control_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4468,7 +4404,7 @@ func (x *Guards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Guards.ProtoReflect.Descriptor instead.
 func (*Guards) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{46}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Guards) GetRaftFreeBytes() int64 {
@@ -4537,7 +4473,7 @@ type TenantSizeRequest struct {
 
 func (x *TenantSizeRequest) Reset() {
 	*x = TenantSizeRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[47]
+	mi := &file_clusterpb_control_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4549,7 +4485,7 @@ func (x *TenantSizeRequest) String() string {
 func (*TenantSizeRequest) ProtoMessage() {}
 
 func (x *TenantSizeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[47]
+	mi := &file_clusterpb_control_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4562,7 +4498,7 @@ func (x *TenantSizeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantSizeRequest.ProtoReflect.Descriptor instead.
 func (*TenantSizeRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{47}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *TenantSizeRequest) GetTenant() string {
@@ -4592,7 +4528,7 @@ type TenantSizeResponse struct {
 
 func (x *TenantSizeResponse) Reset() {
 	*x = TenantSizeResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[48]
+	mi := &file_clusterpb_control_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4604,7 +4540,7 @@ func (x *TenantSizeResponse) String() string {
 func (*TenantSizeResponse) ProtoMessage() {}
 
 func (x *TenantSizeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[48]
+	mi := &file_clusterpb_control_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4617,7 +4553,7 @@ func (x *TenantSizeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantSizeResponse.ProtoReflect.Descriptor instead.
 func (*TenantSizeResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{48}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *TenantSizeResponse) GetSeries() int64 {
@@ -4642,7 +4578,7 @@ type LogRequest struct {
 
 func (x *LogRequest) Reset() {
 	*x = LogRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[49]
+	mi := &file_clusterpb_control_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4654,7 +4590,7 @@ func (x *LogRequest) String() string {
 func (*LogRequest) ProtoMessage() {}
 
 func (x *LogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[49]
+	mi := &file_clusterpb_control_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4667,7 +4603,7 @@ func (x *LogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogRequest.ProtoReflect.Descriptor instead.
 func (*LogRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{49}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{48}
 }
 
 type LogResponse struct {
@@ -4690,7 +4626,7 @@ type LogResponse struct {
 
 func (x *LogResponse) Reset() {
 	*x = LogResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[50]
+	mi := &file_clusterpb_control_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4702,7 +4638,7 @@ func (x *LogResponse) String() string {
 func (*LogResponse) ProtoMessage() {}
 
 func (x *LogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[50]
+	mi := &file_clusterpb_control_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4715,7 +4651,7 @@ func (x *LogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogResponse.ProtoReflect.Descriptor instead.
 func (*LogResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{50}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *LogResponse) GetNode() string {
@@ -4787,7 +4723,7 @@ type HeartbeatRequest struct {
 
 func (x *HeartbeatRequest) Reset() {
 	*x = HeartbeatRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[51]
+	mi := &file_clusterpb_control_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4799,7 +4735,7 @@ func (x *HeartbeatRequest) String() string {
 func (*HeartbeatRequest) ProtoMessage() {}
 
 func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[51]
+	mi := &file_clusterpb_control_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4812,7 +4748,7 @@ func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*HeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{51}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *HeartbeatRequest) GetReport() *Report {
@@ -4867,7 +4803,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[52]
+	mi := &file_clusterpb_control_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4879,7 +4815,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[52]
+	mi := &file_clusterpb_control_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4892,7 +4828,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{52}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *HeartbeatResponse) GetClockMs() int64 {
@@ -5002,7 +4938,7 @@ type Health struct {
 
 func (x *Health) Reset() {
 	*x = Health{}
-	mi := &file_clusterpb_control_proto_msgTypes[53]
+	mi := &file_clusterpb_control_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5014,7 +4950,7 @@ func (x *Health) String() string {
 func (*Health) ProtoMessage() {}
 
 func (x *Health) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[53]
+	mi := &file_clusterpb_control_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5027,7 +4963,7 @@ func (x *Health) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Health.ProtoReflect.Descriptor instead.
 func (*Health) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{53}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Health) GetReport() *Report {
@@ -5097,7 +5033,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[54]
+	mi := &file_clusterpb_control_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5109,7 +5045,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[54]
+	mi := &file_clusterpb_control_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5122,7 +5058,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{54}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *PingRequest) GetClusterId() string {
@@ -5159,7 +5095,7 @@ type PingResponse struct {
 
 func (x *PingResponse) Reset() {
 	*x = PingResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[55]
+	mi := &file_clusterpb_control_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5171,7 +5107,7 @@ func (x *PingResponse) String() string {
 func (*PingResponse) ProtoMessage() {}
 
 func (x *PingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[55]
+	mi := &file_clusterpb_control_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5184,7 +5120,7 @@ func (x *PingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingResponse.ProtoReflect.Descriptor instead.
 func (*PingResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{55}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *PingResponse) GetNode() string {
@@ -5231,7 +5167,7 @@ type HandOverRequest struct {
 
 func (x *HandOverRequest) Reset() {
 	*x = HandOverRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[56]
+	mi := &file_clusterpb_control_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5243,7 +5179,7 @@ func (x *HandOverRequest) String() string {
 func (*HandOverRequest) ProtoMessage() {}
 
 func (x *HandOverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[56]
+	mi := &file_clusterpb_control_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5256,7 +5192,7 @@ func (x *HandOverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOverRequest.ProtoReflect.Descriptor instead.
 func (*HandOverRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{56}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *HandOverRequest) GetCaKey() []byte {
@@ -5274,7 +5210,7 @@ type HandOverResponse struct {
 
 func (x *HandOverResponse) Reset() {
 	*x = HandOverResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[57]
+	mi := &file_clusterpb_control_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5286,7 +5222,7 @@ func (x *HandOverResponse) String() string {
 func (*HandOverResponse) ProtoMessage() {}
 
 func (x *HandOverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[57]
+	mi := &file_clusterpb_control_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5299,7 +5235,7 @@ func (x *HandOverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOverResponse.ProtoReflect.Descriptor instead.
 func (*HandOverResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{57}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{56}
 }
 
 type HandLeadershipRequest struct {
@@ -5314,7 +5250,7 @@ type HandLeadershipRequest struct {
 
 func (x *HandLeadershipRequest) Reset() {
 	*x = HandLeadershipRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[58]
+	mi := &file_clusterpb_control_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5326,7 +5262,7 @@ func (x *HandLeadershipRequest) String() string {
 func (*HandLeadershipRequest) ProtoMessage() {}
 
 func (x *HandLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[58]
+	mi := &file_clusterpb_control_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5339,7 +5275,7 @@ func (x *HandLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*HandLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{58}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *HandLeadershipRequest) GetTo() string {
@@ -5366,7 +5302,7 @@ type HandLeadershipResponse struct {
 
 func (x *HandLeadershipResponse) Reset() {
 	*x = HandLeadershipResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[59]
+	mi := &file_clusterpb_control_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5378,7 +5314,7 @@ func (x *HandLeadershipResponse) String() string {
 func (*HandLeadershipResponse) ProtoMessage() {}
 
 func (x *HandLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[59]
+	mi := &file_clusterpb_control_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5391,7 +5327,7 @@ func (x *HandLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*HandLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{59}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *HandLeadershipResponse) GetLeader() string {
@@ -5421,7 +5357,7 @@ type RenewRequest struct {
 
 func (x *RenewRequest) Reset() {
 	*x = RenewRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[60]
+	mi := &file_clusterpb_control_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5433,7 +5369,7 @@ func (x *RenewRequest) String() string {
 func (*RenewRequest) ProtoMessage() {}
 
 func (x *RenewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[60]
+	mi := &file_clusterpb_control_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5446,7 +5382,7 @@ func (x *RenewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewRequest.ProtoReflect.Descriptor instead.
 func (*RenewRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{60}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *RenewRequest) GetCsr() []byte {
@@ -5479,7 +5415,7 @@ type RenewResponse struct {
 
 func (x *RenewResponse) Reset() {
 	*x = RenewResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[61]
+	mi := &file_clusterpb_control_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5491,7 +5427,7 @@ func (x *RenewResponse) String() string {
 func (*RenewResponse) ProtoMessage() {}
 
 func (x *RenewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[61]
+	mi := &file_clusterpb_control_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5504,7 +5440,7 @@ func (x *RenewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewResponse.ProtoReflect.Descriptor instead.
 func (*RenewResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{61}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *RenewResponse) GetCertificates() []byte {
@@ -5526,7 +5462,7 @@ type RenewLateRequest struct {
 
 func (x *RenewLateRequest) Reset() {
 	*x = RenewLateRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[62]
+	mi := &file_clusterpb_control_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5538,7 +5474,7 @@ func (x *RenewLateRequest) String() string {
 func (*RenewLateRequest) ProtoMessage() {}
 
 func (x *RenewLateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[62]
+	mi := &file_clusterpb_control_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5551,7 +5487,7 @@ func (x *RenewLateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLateRequest.ProtoReflect.Descriptor instead.
 func (*RenewLateRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{62}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *RenewLateRequest) GetCsr() []byte {
@@ -5579,7 +5515,7 @@ type RenewLateResponse struct {
 
 func (x *RenewLateResponse) Reset() {
 	*x = RenewLateResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[63]
+	mi := &file_clusterpb_control_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5591,7 +5527,7 @@ func (x *RenewLateResponse) String() string {
 func (*RenewLateResponse) ProtoMessage() {}
 
 func (x *RenewLateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[63]
+	mi := &file_clusterpb_control_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5604,7 +5540,7 @@ func (x *RenewLateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLateResponse.ProtoReflect.Descriptor instead.
 func (*RenewLateResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{63}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *RenewLateResponse) GetCertificates() []byte {
@@ -5658,7 +5594,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[64]
+	mi := &file_clusterpb_control_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5670,7 +5606,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[64]
+	mi := &file_clusterpb_control_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5683,7 +5619,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{64}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *JoinRequest) GetToken() string {
@@ -5830,7 +5766,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[65]
+	mi := &file_clusterpb_control_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5842,7 +5778,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[65]
+	mi := &file_clusterpb_control_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5855,7 +5791,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{65}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *JoinResponse) GetCertificate() []byte {
@@ -5928,7 +5864,7 @@ type Announcement struct {
 
 func (x *Announcement) Reset() {
 	*x = Announcement{}
-	mi := &file_clusterpb_control_proto_msgTypes[66]
+	mi := &file_clusterpb_control_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5940,7 +5876,7 @@ func (x *Announcement) String() string {
 func (*Announcement) ProtoMessage() {}
 
 func (x *Announcement) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[66]
+	mi := &file_clusterpb_control_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5953,7 +5889,7 @@ func (x *Announcement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Announcement.ProtoReflect.Descriptor instead.
 func (*Announcement) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{66}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Announcement) GetNode() string {
@@ -5997,7 +5933,7 @@ type GreetRequest struct {
 
 func (x *GreetRequest) Reset() {
 	*x = GreetRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[67]
+	mi := &file_clusterpb_control_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6009,7 +5945,7 @@ func (x *GreetRequest) String() string {
 func (*GreetRequest) ProtoMessage() {}
 
 func (x *GreetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[67]
+	mi := &file_clusterpb_control_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6022,7 +5958,7 @@ func (x *GreetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GreetRequest.ProtoReflect.Descriptor instead.
 func (*GreetRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{67}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *GreetRequest) GetCaller() *Announcement {
@@ -6067,7 +6003,7 @@ type GreetResponse struct {
 
 func (x *GreetResponse) Reset() {
 	*x = GreetResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[68]
+	mi := &file_clusterpb_control_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6079,7 +6015,7 @@ func (x *GreetResponse) String() string {
 func (*GreetResponse) ProtoMessage() {}
 
 func (x *GreetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[68]
+	mi := &file_clusterpb_control_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6092,7 +6028,7 @@ func (x *GreetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GreetResponse.ProtoReflect.Descriptor instead.
 func (*GreetResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{68}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *GreetResponse) GetMe() *Announcement {
@@ -6142,7 +6078,7 @@ type Dismissal struct {
 
 func (x *Dismissal) Reset() {
 	*x = Dismissal{}
-	mi := &file_clusterpb_control_proto_msgTypes[69]
+	mi := &file_clusterpb_control_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6154,7 +6090,7 @@ func (x *Dismissal) String() string {
 func (*Dismissal) ProtoMessage() {}
 
 func (x *Dismissal) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[69]
+	mi := &file_clusterpb_control_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6167,7 +6103,7 @@ func (x *Dismissal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dismissal.ProtoReflect.Descriptor instead.
 func (*Dismissal) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{69}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Dismissal) GetKind() Dismissal_Kind {
@@ -6263,7 +6199,7 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\"\x10\n" +
 	"\x0eBarrierRequest\"-\n" +
 	"\x0fBarrierResponse\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x04R\brevision\"\x85\x1e\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\"\xae\x1d\n" +
 	"\x06Report\x12!\n" +
 	"\fbucket_error\x18d \x01(\tR\vbucketError\x12*\n" +
 	"\x11bucket_failing_ms\x18e \x01(\x03R\x0fbucketFailingMs\x12\x1c\n" +
@@ -6339,8 +6275,7 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"watermarks\x18\x90\x01 \x03(\v2\x1c.muster.cluster.v1.WatermarkR\n" +
 	"watermarks\x12J\n" +
 	"\x0frefused_tenants\x18\x96\x01 \x03(\v2 .muster.cluster.v1.RefusedTenantR\x0erefusedTenants\x12C\n" +
-	"\rtenant_losses\x18\x9f\x01 \x03(\v2\x1d.muster.cluster.v1.TenantLossR\ftenantLosses\x12]\n" +
-	"\x15unpromoted_attributes\x18\xc3\x01 \x03(\v2'.muster.cluster.v1.UnpromotedAttributesR\x14unpromotedAttributes\x12E\n" +
+	"\rtenant_losses\x18\x9f\x01 \x03(\v2\x1d.muster.cluster.v1.TenantLossR\ftenantLosses\x12E\n" +
 	"\rdelta_metrics\x18\xc4\x01 \x03(\v2\x1f.muster.cluster.v1.TenantMetricR\fdeltaMetrics\x12E\n" +
 	"\rmerged_scopes\x18\xc5\x01 \x03(\v2\x1f.muster.cluster.v1.TenantMetricR\fmergedScopes\x12G\n" +
 	"\x0estore_gateways\x18\xb4\x01 \x03(\v2\x1f.muster.cluster.v1.StoreGatewayR\rstoreGateways\x12C\n" +
@@ -6359,7 +6294,7 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\x06serves\x18\xfb\x01 \x01(\bR\x06serves\x12V\n" +
 	"\x13served_certificates\x18\xfc\x01 \x03(\v2$.muster.cluster.v1.ServedCertificateR\x12servedCertificates\x12P\n" +
 	"\x11untrusted_clients\x18\x84\x02 \x03(\v2\".muster.cluster.v1.UntrustedClientR\x10untrustedClients\x12*\n" +
-	"\x10initial_networks\x18\x85\x02 \x03(\tR\x0finitialNetworksJ\x04\b\\\x10]\"W\n" +
+	"\x10initial_networks\x18\x85\x02 \x03(\tR\x0finitialNetworksJ\x04\b\\\x10]J\x06\b\xc3\x01\x10\xc4\x01\"W\n" +
 	"\x0fUntrustedClient\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x16\n" +
 	"\x06writes\x18\x02 \x01(\bR\x06writes\x12\x12\n" +
@@ -6564,12 +6499,7 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\x10REFUSED_REQUESTS\x10\x00\x12\x14\n" +
 	"\x10LIMITED_REQUESTS\x10\x01\x12\x13\n" +
 	"\x0fDROPPED_SAMPLES\x10\x02\x12\x10\n" +
-	"\fTLS_FAILURES\x10\x03\"N\n" +
-	"\x14UnpromotedAttributes\x12\x16\n" +
-	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x1e\n" +
-	"\n" +
-	"attributes\x18\x02 \x03(\tR\n" +
-	"attributes\">\n" +
+	"\fTLS_FAILURES\x10\x03\">\n" +
 	"\fTenantMetric\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x16\n" +
 	"\x06metric\x18\x02 \x01(\tR\x06metric\"\xa5\x01\n" +
@@ -6830,7 +6760,7 @@ func file_clusterpb_control_proto_rawDescGZIP() []byte {
 }
 
 var file_clusterpb_control_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_clusterpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 72)
+var file_clusterpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
 var file_clusterpb_control_proto_goTypes = []any{
 	(Refusal_Kind)(0),               // 0: muster.cluster.v1.Refusal.Kind
 	(TenantLoss_Kind)(0),            // 1: muster.cluster.v1.TenantLoss.Kind
@@ -6868,164 +6798,162 @@ var file_clusterpb_control_proto_goTypes = []any{
 	(*SomeBlocks)(nil),              // 33: muster.cluster.v1.SomeBlocks
 	(*StoreGateway)(nil),            // 34: muster.cluster.v1.StoreGateway
 	(*TenantLoss)(nil),              // 35: muster.cluster.v1.TenantLoss
-	(*UnpromotedAttributes)(nil),    // 36: muster.cluster.v1.UnpromotedAttributes
-	(*TenantMetric)(nil),            // 37: muster.cluster.v1.TenantMetric
-	(*RefusedTenant)(nil),           // 38: muster.cluster.v1.RefusedTenant
-	(*Repair)(nil),                  // 39: muster.cluster.v1.Repair
-	(*Gap)(nil),                     // 40: muster.cluster.v1.Gap
-	(*Watermark)(nil),               // 41: muster.cluster.v1.Watermark
-	(*MissedStore)(nil),             // 42: muster.cluster.v1.MissedStore
-	(*DamagedBlock)(nil),            // 43: muster.cluster.v1.DamagedBlock
-	(*ClosedTenant)(nil),            // 44: muster.cluster.v1.ClosedTenant
-	(*KnownGeneration)(nil),         // 45: muster.cluster.v1.KnownGeneration
-	(*KeptStore)(nil),               // 46: muster.cluster.v1.KeptStore
-	(*TokenRequest)(nil),            // 47: muster.cluster.v1.TokenRequest
-	(*TokenLease)(nil),              // 48: muster.cluster.v1.TokenLease
-	(*Guards)(nil),                  // 49: muster.cluster.v1.Guards
-	(*TenantSizeRequest)(nil),       // 50: muster.cluster.v1.TenantSizeRequest
-	(*TenantSizeResponse)(nil),      // 51: muster.cluster.v1.TenantSizeResponse
-	(*LogRequest)(nil),              // 52: muster.cluster.v1.LogRequest
-	(*LogResponse)(nil),             // 53: muster.cluster.v1.LogResponse
-	(*HeartbeatRequest)(nil),        // 54: muster.cluster.v1.HeartbeatRequest
-	(*HeartbeatResponse)(nil),       // 55: muster.cluster.v1.HeartbeatResponse
-	(*Health)(nil),                  // 56: muster.cluster.v1.Health
-	(*PingRequest)(nil),             // 57: muster.cluster.v1.PingRequest
-	(*PingResponse)(nil),            // 58: muster.cluster.v1.PingResponse
-	(*HandOverRequest)(nil),         // 59: muster.cluster.v1.HandOverRequest
-	(*HandOverResponse)(nil),        // 60: muster.cluster.v1.HandOverResponse
-	(*HandLeadershipRequest)(nil),   // 61: muster.cluster.v1.HandLeadershipRequest
-	(*HandLeadershipResponse)(nil),  // 62: muster.cluster.v1.HandLeadershipResponse
-	(*RenewRequest)(nil),            // 63: muster.cluster.v1.RenewRequest
-	(*RenewResponse)(nil),           // 64: muster.cluster.v1.RenewResponse
-	(*RenewLateRequest)(nil),        // 65: muster.cluster.v1.RenewLateRequest
-	(*RenewLateResponse)(nil),       // 66: muster.cluster.v1.RenewLateResponse
-	(*JoinRequest)(nil),             // 67: muster.cluster.v1.JoinRequest
-	(*JoinResponse)(nil),            // 68: muster.cluster.v1.JoinResponse
-	(*Announcement)(nil),            // 69: muster.cluster.v1.Announcement
-	(*GreetRequest)(nil),            // 70: muster.cluster.v1.GreetRequest
-	(*GreetResponse)(nil),           // 71: muster.cluster.v1.GreetResponse
-	(*Dismissal)(nil),               // 72: muster.cluster.v1.Dismissal
-	nil,                             // 73: muster.cluster.v1.CatalogueStatus.ImportsEntry
-	nil,                             // 74: muster.cluster.v1.BucketSummary.TenantBytesEntry
-	(*Command)(nil),                 // 75: muster.cluster.v1.Command
-	(*UploadProgress)(nil),          // 76: muster.cluster.v1.UploadProgress
-	(*ShardCount)(nil),              // 77: muster.cluster.v1.ShardCount
-	(*Member)(nil),                  // 78: muster.cluster.v1.Member
+	(*TenantMetric)(nil),            // 36: muster.cluster.v1.TenantMetric
+	(*RefusedTenant)(nil),           // 37: muster.cluster.v1.RefusedTenant
+	(*Repair)(nil),                  // 38: muster.cluster.v1.Repair
+	(*Gap)(nil),                     // 39: muster.cluster.v1.Gap
+	(*Watermark)(nil),               // 40: muster.cluster.v1.Watermark
+	(*MissedStore)(nil),             // 41: muster.cluster.v1.MissedStore
+	(*DamagedBlock)(nil),            // 42: muster.cluster.v1.DamagedBlock
+	(*ClosedTenant)(nil),            // 43: muster.cluster.v1.ClosedTenant
+	(*KnownGeneration)(nil),         // 44: muster.cluster.v1.KnownGeneration
+	(*KeptStore)(nil),               // 45: muster.cluster.v1.KeptStore
+	(*TokenRequest)(nil),            // 46: muster.cluster.v1.TokenRequest
+	(*TokenLease)(nil),              // 47: muster.cluster.v1.TokenLease
+	(*Guards)(nil),                  // 48: muster.cluster.v1.Guards
+	(*TenantSizeRequest)(nil),       // 49: muster.cluster.v1.TenantSizeRequest
+	(*TenantSizeResponse)(nil),      // 50: muster.cluster.v1.TenantSizeResponse
+	(*LogRequest)(nil),              // 51: muster.cluster.v1.LogRequest
+	(*LogResponse)(nil),             // 52: muster.cluster.v1.LogResponse
+	(*HeartbeatRequest)(nil),        // 53: muster.cluster.v1.HeartbeatRequest
+	(*HeartbeatResponse)(nil),       // 54: muster.cluster.v1.HeartbeatResponse
+	(*Health)(nil),                  // 55: muster.cluster.v1.Health
+	(*PingRequest)(nil),             // 56: muster.cluster.v1.PingRequest
+	(*PingResponse)(nil),            // 57: muster.cluster.v1.PingResponse
+	(*HandOverRequest)(nil),         // 58: muster.cluster.v1.HandOverRequest
+	(*HandOverResponse)(nil),        // 59: muster.cluster.v1.HandOverResponse
+	(*HandLeadershipRequest)(nil),   // 60: muster.cluster.v1.HandLeadershipRequest
+	(*HandLeadershipResponse)(nil),  // 61: muster.cluster.v1.HandLeadershipResponse
+	(*RenewRequest)(nil),            // 62: muster.cluster.v1.RenewRequest
+	(*RenewResponse)(nil),           // 63: muster.cluster.v1.RenewResponse
+	(*RenewLateRequest)(nil),        // 64: muster.cluster.v1.RenewLateRequest
+	(*RenewLateResponse)(nil),       // 65: muster.cluster.v1.RenewLateResponse
+	(*JoinRequest)(nil),             // 66: muster.cluster.v1.JoinRequest
+	(*JoinResponse)(nil),            // 67: muster.cluster.v1.JoinResponse
+	(*Announcement)(nil),            // 68: muster.cluster.v1.Announcement
+	(*GreetRequest)(nil),            // 69: muster.cluster.v1.GreetRequest
+	(*GreetResponse)(nil),           // 70: muster.cluster.v1.GreetResponse
+	(*Dismissal)(nil),               // 71: muster.cluster.v1.Dismissal
+	nil,                             // 72: muster.cluster.v1.CatalogueStatus.ImportsEntry
+	nil,                             // 73: muster.cluster.v1.BucketSummary.TenantBytesEntry
+	(*Command)(nil),                 // 74: muster.cluster.v1.Command
+	(*UploadProgress)(nil),          // 75: muster.cluster.v1.UploadProgress
+	(*ShardCount)(nil),              // 76: muster.cluster.v1.ShardCount
+	(*Member)(nil),                  // 77: muster.cluster.v1.Member
 }
 var file_clusterpb_control_proto_depIdxs = []int32{
-	75, // 0: muster.cluster.v1.ProposeRequest.command:type_name -> muster.cluster.v1.Command
+	74, // 0: muster.cluster.v1.ProposeRequest.command:type_name -> muster.cluster.v1.Command
 	5,  // 1: muster.cluster.v1.ProposeResponse.refusal:type_name -> muster.cluster.v1.Refusal
 	0,  // 2: muster.cluster.v1.Refusal.kind:type_name -> muster.cluster.v1.Refusal.Kind
-	49, // 3: muster.cluster.v1.Report.guards:type_name -> muster.cluster.v1.Guards
-	47, // 4: muster.cluster.v1.Report.token_requests:type_name -> muster.cluster.v1.TokenRequest
-	43, // 5: muster.cluster.v1.Report.damaged_blocks:type_name -> muster.cluster.v1.DamagedBlock
-	44, // 6: muster.cluster.v1.Report.closed_tenants:type_name -> muster.cluster.v1.ClosedTenant
-	76, // 7: muster.cluster.v1.Report.uploads:type_name -> muster.cluster.v1.UploadProgress
-	46, // 8: muster.cluster.v1.Report.kept_stores:type_name -> muster.cluster.v1.KeptStore
-	39, // 9: muster.cluster.v1.Report.repair:type_name -> muster.cluster.v1.Repair
-	42, // 10: muster.cluster.v1.Report.missed_stores:type_name -> muster.cluster.v1.MissedStore
-	40, // 11: muster.cluster.v1.Report.gaps:type_name -> muster.cluster.v1.Gap
-	41, // 12: muster.cluster.v1.Report.watermarks:type_name -> muster.cluster.v1.Watermark
-	38, // 13: muster.cluster.v1.Report.refused_tenants:type_name -> muster.cluster.v1.RefusedTenant
+	48, // 3: muster.cluster.v1.Report.guards:type_name -> muster.cluster.v1.Guards
+	46, // 4: muster.cluster.v1.Report.token_requests:type_name -> muster.cluster.v1.TokenRequest
+	42, // 5: muster.cluster.v1.Report.damaged_blocks:type_name -> muster.cluster.v1.DamagedBlock
+	43, // 6: muster.cluster.v1.Report.closed_tenants:type_name -> muster.cluster.v1.ClosedTenant
+	75, // 7: muster.cluster.v1.Report.uploads:type_name -> muster.cluster.v1.UploadProgress
+	45, // 8: muster.cluster.v1.Report.kept_stores:type_name -> muster.cluster.v1.KeptStore
+	38, // 9: muster.cluster.v1.Report.repair:type_name -> muster.cluster.v1.Repair
+	41, // 10: muster.cluster.v1.Report.missed_stores:type_name -> muster.cluster.v1.MissedStore
+	39, // 11: muster.cluster.v1.Report.gaps:type_name -> muster.cluster.v1.Gap
+	40, // 12: muster.cluster.v1.Report.watermarks:type_name -> muster.cluster.v1.Watermark
+	37, // 13: muster.cluster.v1.Report.refused_tenants:type_name -> muster.cluster.v1.RefusedTenant
 	35, // 14: muster.cluster.v1.Report.tenant_losses:type_name -> muster.cluster.v1.TenantLoss
-	36, // 15: muster.cluster.v1.Report.unpromoted_attributes:type_name -> muster.cluster.v1.UnpromotedAttributes
-	37, // 16: muster.cluster.v1.Report.delta_metrics:type_name -> muster.cluster.v1.TenantMetric
-	37, // 17: muster.cluster.v1.Report.merged_scopes:type_name -> muster.cluster.v1.TenantMetric
-	34, // 18: muster.cluster.v1.Report.store_gateways:type_name -> muster.cluster.v1.StoreGateway
-	77, // 19: muster.cluster.v1.Report.needed_shards:type_name -> muster.cluster.v1.ShardCount
-	26, // 20: muster.cluster.v1.Report.catalogue:type_name -> muster.cluster.v1.CatalogueStatus
-	24, // 21: muster.cluster.v1.Report.erasure:type_name -> muster.cluster.v1.Erasure
-	21, // 22: muster.cluster.v1.Report.throttled_tenants:type_name -> muster.cluster.v1.ThrottledTenant
-	22, // 23: muster.cluster.v1.Report.memory_shortage:type_name -> muster.cluster.v1.MemoryShortage
-	23, // 24: muster.cluster.v1.Report.recent_drops:type_name -> muster.cluster.v1.RecentDrops
-	17, // 25: muster.cluster.v1.Report.ruler:type_name -> muster.cluster.v1.RulerStatus
-	16, // 26: muster.cluster.v1.Report.doubled_metrics:type_name -> muster.cluster.v1.DoubledMetrics
-	15, // 27: muster.cluster.v1.Report.taken_addresses:type_name -> muster.cluster.v1.TakenAddress
-	11, // 28: muster.cluster.v1.Report.self_check:type_name -> muster.cluster.v1.SelfCheck
-	10, // 29: muster.cluster.v1.Report.served_certificates:type_name -> muster.cluster.v1.ServedCertificate
-	9,  // 30: muster.cluster.v1.Report.untrusted_clients:type_name -> muster.cluster.v1.UntrustedClient
-	12, // 31: muster.cluster.v1.SelfCheck.faulty_links:type_name -> muster.cluster.v1.Link
-	19, // 32: muster.cluster.v1.RulerStatus.failing:type_name -> muster.cluster.v1.RuleGroupProblem
-	19, // 33: muster.cluster.v1.RulerStatus.late:type_name -> muster.cluster.v1.RuleGroupProblem
-	20, // 34: muster.cluster.v1.RulerStatus.undelivered:type_name -> muster.cluster.v1.UndeliveredAlerts
-	18, // 35: muster.cluster.v1.RulerStatus.unreachable:type_name -> muster.cluster.v1.UnreachableAlertmanager
-	25, // 36: muster.cluster.v1.Erasure.unfinished:type_name -> muster.cluster.v1.UnfinishedErasure
-	73, // 37: muster.cluster.v1.CatalogueStatus.imports:type_name -> muster.cluster.v1.CatalogueStatus.ImportsEntry
-	31, // 38: muster.cluster.v1.CatalogueStatus.summary:type_name -> muster.cluster.v1.BucketSummary
-	30, // 39: muster.cluster.v1.CatalogueStatus.direct_reads:type_name -> muster.cluster.v1.DirectReads
-	29, // 40: muster.cluster.v1.CatalogueStatus.compaction:type_name -> muster.cluster.v1.Compaction
-	28, // 41: muster.cluster.v1.CatalogueStatus.claim:type_name -> muster.cluster.v1.ClaimStatus
-	27, // 42: muster.cluster.v1.CatalogueStatus.doubted:type_name -> muster.cluster.v1.DoubtedBlocks
-	33, // 43: muster.cluster.v1.Compaction.failed:type_name -> muster.cluster.v1.SomeBlocks
-	33, // 44: muster.cluster.v1.Compaction.kept:type_name -> muster.cluster.v1.SomeBlocks
-	33, // 45: muster.cluster.v1.Compaction.unerased:type_name -> muster.cluster.v1.SomeBlocks
-	33, // 46: muster.cluster.v1.DirectReads.unreadable:type_name -> muster.cluster.v1.SomeBlocks
-	74, // 47: muster.cluster.v1.BucketSummary.tenant_bytes:type_name -> muster.cluster.v1.BucketSummary.TenantBytesEntry
-	33, // 48: muster.cluster.v1.BucketSummary.unserved:type_name -> muster.cluster.v1.SomeBlocks
-	33, // 49: muster.cluster.v1.BucketSummary.unloaded:type_name -> muster.cluster.v1.SomeBlocks
-	33, // 50: muster.cluster.v1.BucketSummary.damaged:type_name -> muster.cluster.v1.SomeBlocks
-	33, // 51: muster.cluster.v1.BucketSummary.restoring:type_name -> muster.cluster.v1.SomeBlocks
-	33, // 52: muster.cluster.v1.BucketSummary.lost:type_name -> muster.cluster.v1.SomeBlocks
-	33, // 53: muster.cluster.v1.BucketSummary.marked_by_copy:type_name -> muster.cluster.v1.SomeBlocks
-	33, // 54: muster.cluster.v1.BucketSummary.written_by_copy:type_name -> muster.cluster.v1.SomeBlocks
-	33, // 55: muster.cluster.v1.BucketSummary.orphaned:type_name -> muster.cluster.v1.SomeBlocks
-	33, // 56: muster.cluster.v1.BucketSummary.unreadable:type_name -> muster.cluster.v1.SomeBlocks
-	32, // 57: muster.cluster.v1.BucketSummary.added_labels:type_name -> muster.cluster.v1.AddedLabels
-	1,  // 58: muster.cluster.v1.TenantLoss.kind:type_name -> muster.cluster.v1.TenantLoss.Kind
-	40, // 59: muster.cluster.v1.Watermark.gaps:type_name -> muster.cluster.v1.Gap
-	40, // 60: muster.cluster.v1.KeptStore.gaps:type_name -> muster.cluster.v1.Gap
-	8,  // 61: muster.cluster.v1.HeartbeatRequest.report:type_name -> muster.cluster.v1.Report
-	45, // 62: muster.cluster.v1.HeartbeatRequest.known:type_name -> muster.cluster.v1.KnownGeneration
-	56, // 63: muster.cluster.v1.HeartbeatResponse.members:type_name -> muster.cluster.v1.Health
-	72, // 64: muster.cluster.v1.HeartbeatResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
-	48, // 65: muster.cluster.v1.HeartbeatResponse.token_leases:type_name -> muster.cluster.v1.TokenLease
-	45, // 66: muster.cluster.v1.HeartbeatResponse.known:type_name -> muster.cluster.v1.KnownGeneration
-	8,  // 67: muster.cluster.v1.Health.report:type_name -> muster.cluster.v1.Report
-	13, // 68: muster.cluster.v1.Health.impaired:type_name -> muster.cluster.v1.Impairment
-	14, // 69: muster.cluster.v1.PingRequest.condition:type_name -> muster.cluster.v1.Condition
-	14, // 70: muster.cluster.v1.PingResponse.condition:type_name -> muster.cluster.v1.Condition
-	5,  // 71: muster.cluster.v1.HandLeadershipResponse.refusal:type_name -> muster.cluster.v1.Refusal
-	5,  // 72: muster.cluster.v1.RenewLateResponse.refusal:type_name -> muster.cluster.v1.Refusal
-	78, // 73: muster.cluster.v1.JoinResponse.member:type_name -> muster.cluster.v1.Member
-	78, // 74: muster.cluster.v1.JoinResponse.members:type_name -> muster.cluster.v1.Member
-	5,  // 75: muster.cluster.v1.JoinResponse.refusal:type_name -> muster.cluster.v1.Refusal
-	69, // 76: muster.cluster.v1.GreetRequest.caller:type_name -> muster.cluster.v1.Announcement
-	69, // 77: muster.cluster.v1.GreetRequest.known:type_name -> muster.cluster.v1.Announcement
-	69, // 78: muster.cluster.v1.GreetResponse.me:type_name -> muster.cluster.v1.Announcement
-	69, // 79: muster.cluster.v1.GreetResponse.known:type_name -> muster.cluster.v1.Announcement
-	72, // 80: muster.cluster.v1.GreetResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
-	2,  // 81: muster.cluster.v1.Dismissal.kind:type_name -> muster.cluster.v1.Dismissal.Kind
-	3,  // 82: muster.cluster.v1.Control.Propose:input_type -> muster.cluster.v1.ProposeRequest
-	3,  // 83: muster.cluster.v1.Control.Rehearse:input_type -> muster.cluster.v1.ProposeRequest
-	6,  // 84: muster.cluster.v1.Control.Barrier:input_type -> muster.cluster.v1.BarrierRequest
-	54, // 85: muster.cluster.v1.Control.Heartbeat:input_type -> muster.cluster.v1.HeartbeatRequest
-	57, // 86: muster.cluster.v1.Control.Ping:input_type -> muster.cluster.v1.PingRequest
-	59, // 87: muster.cluster.v1.Control.HandOver:input_type -> muster.cluster.v1.HandOverRequest
-	61, // 88: muster.cluster.v1.Control.HandLeadership:input_type -> muster.cluster.v1.HandLeadershipRequest
-	63, // 89: muster.cluster.v1.Control.Renew:input_type -> muster.cluster.v1.RenewRequest
-	52, // 90: muster.cluster.v1.Control.Log:input_type -> muster.cluster.v1.LogRequest
-	50, // 91: muster.cluster.v1.Control.TenantSize:input_type -> muster.cluster.v1.TenantSizeRequest
-	67, // 92: muster.cluster.v1.Join.Join:input_type -> muster.cluster.v1.JoinRequest
-	70, // 93: muster.cluster.v1.Join.Greet:input_type -> muster.cluster.v1.GreetRequest
-	65, // 94: muster.cluster.v1.Join.RenewLate:input_type -> muster.cluster.v1.RenewLateRequest
-	4,  // 95: muster.cluster.v1.Control.Propose:output_type -> muster.cluster.v1.ProposeResponse
-	4,  // 96: muster.cluster.v1.Control.Rehearse:output_type -> muster.cluster.v1.ProposeResponse
-	7,  // 97: muster.cluster.v1.Control.Barrier:output_type -> muster.cluster.v1.BarrierResponse
-	55, // 98: muster.cluster.v1.Control.Heartbeat:output_type -> muster.cluster.v1.HeartbeatResponse
-	58, // 99: muster.cluster.v1.Control.Ping:output_type -> muster.cluster.v1.PingResponse
-	60, // 100: muster.cluster.v1.Control.HandOver:output_type -> muster.cluster.v1.HandOverResponse
-	62, // 101: muster.cluster.v1.Control.HandLeadership:output_type -> muster.cluster.v1.HandLeadershipResponse
-	64, // 102: muster.cluster.v1.Control.Renew:output_type -> muster.cluster.v1.RenewResponse
-	53, // 103: muster.cluster.v1.Control.Log:output_type -> muster.cluster.v1.LogResponse
-	51, // 104: muster.cluster.v1.Control.TenantSize:output_type -> muster.cluster.v1.TenantSizeResponse
-	68, // 105: muster.cluster.v1.Join.Join:output_type -> muster.cluster.v1.JoinResponse
-	71, // 106: muster.cluster.v1.Join.Greet:output_type -> muster.cluster.v1.GreetResponse
-	66, // 107: muster.cluster.v1.Join.RenewLate:output_type -> muster.cluster.v1.RenewLateResponse
-	95, // [95:108] is the sub-list for method output_type
-	82, // [82:95] is the sub-list for method input_type
-	82, // [82:82] is the sub-list for extension type_name
-	82, // [82:82] is the sub-list for extension extendee
-	0,  // [0:82] is the sub-list for field type_name
+	36, // 15: muster.cluster.v1.Report.delta_metrics:type_name -> muster.cluster.v1.TenantMetric
+	36, // 16: muster.cluster.v1.Report.merged_scopes:type_name -> muster.cluster.v1.TenantMetric
+	34, // 17: muster.cluster.v1.Report.store_gateways:type_name -> muster.cluster.v1.StoreGateway
+	76, // 18: muster.cluster.v1.Report.needed_shards:type_name -> muster.cluster.v1.ShardCount
+	26, // 19: muster.cluster.v1.Report.catalogue:type_name -> muster.cluster.v1.CatalogueStatus
+	24, // 20: muster.cluster.v1.Report.erasure:type_name -> muster.cluster.v1.Erasure
+	21, // 21: muster.cluster.v1.Report.throttled_tenants:type_name -> muster.cluster.v1.ThrottledTenant
+	22, // 22: muster.cluster.v1.Report.memory_shortage:type_name -> muster.cluster.v1.MemoryShortage
+	23, // 23: muster.cluster.v1.Report.recent_drops:type_name -> muster.cluster.v1.RecentDrops
+	17, // 24: muster.cluster.v1.Report.ruler:type_name -> muster.cluster.v1.RulerStatus
+	16, // 25: muster.cluster.v1.Report.doubled_metrics:type_name -> muster.cluster.v1.DoubledMetrics
+	15, // 26: muster.cluster.v1.Report.taken_addresses:type_name -> muster.cluster.v1.TakenAddress
+	11, // 27: muster.cluster.v1.Report.self_check:type_name -> muster.cluster.v1.SelfCheck
+	10, // 28: muster.cluster.v1.Report.served_certificates:type_name -> muster.cluster.v1.ServedCertificate
+	9,  // 29: muster.cluster.v1.Report.untrusted_clients:type_name -> muster.cluster.v1.UntrustedClient
+	12, // 30: muster.cluster.v1.SelfCheck.faulty_links:type_name -> muster.cluster.v1.Link
+	19, // 31: muster.cluster.v1.RulerStatus.failing:type_name -> muster.cluster.v1.RuleGroupProblem
+	19, // 32: muster.cluster.v1.RulerStatus.late:type_name -> muster.cluster.v1.RuleGroupProblem
+	20, // 33: muster.cluster.v1.RulerStatus.undelivered:type_name -> muster.cluster.v1.UndeliveredAlerts
+	18, // 34: muster.cluster.v1.RulerStatus.unreachable:type_name -> muster.cluster.v1.UnreachableAlertmanager
+	25, // 35: muster.cluster.v1.Erasure.unfinished:type_name -> muster.cluster.v1.UnfinishedErasure
+	72, // 36: muster.cluster.v1.CatalogueStatus.imports:type_name -> muster.cluster.v1.CatalogueStatus.ImportsEntry
+	31, // 37: muster.cluster.v1.CatalogueStatus.summary:type_name -> muster.cluster.v1.BucketSummary
+	30, // 38: muster.cluster.v1.CatalogueStatus.direct_reads:type_name -> muster.cluster.v1.DirectReads
+	29, // 39: muster.cluster.v1.CatalogueStatus.compaction:type_name -> muster.cluster.v1.Compaction
+	28, // 40: muster.cluster.v1.CatalogueStatus.claim:type_name -> muster.cluster.v1.ClaimStatus
+	27, // 41: muster.cluster.v1.CatalogueStatus.doubted:type_name -> muster.cluster.v1.DoubtedBlocks
+	33, // 42: muster.cluster.v1.Compaction.failed:type_name -> muster.cluster.v1.SomeBlocks
+	33, // 43: muster.cluster.v1.Compaction.kept:type_name -> muster.cluster.v1.SomeBlocks
+	33, // 44: muster.cluster.v1.Compaction.unerased:type_name -> muster.cluster.v1.SomeBlocks
+	33, // 45: muster.cluster.v1.DirectReads.unreadable:type_name -> muster.cluster.v1.SomeBlocks
+	73, // 46: muster.cluster.v1.BucketSummary.tenant_bytes:type_name -> muster.cluster.v1.BucketSummary.TenantBytesEntry
+	33, // 47: muster.cluster.v1.BucketSummary.unserved:type_name -> muster.cluster.v1.SomeBlocks
+	33, // 48: muster.cluster.v1.BucketSummary.unloaded:type_name -> muster.cluster.v1.SomeBlocks
+	33, // 49: muster.cluster.v1.BucketSummary.damaged:type_name -> muster.cluster.v1.SomeBlocks
+	33, // 50: muster.cluster.v1.BucketSummary.restoring:type_name -> muster.cluster.v1.SomeBlocks
+	33, // 51: muster.cluster.v1.BucketSummary.lost:type_name -> muster.cluster.v1.SomeBlocks
+	33, // 52: muster.cluster.v1.BucketSummary.marked_by_copy:type_name -> muster.cluster.v1.SomeBlocks
+	33, // 53: muster.cluster.v1.BucketSummary.written_by_copy:type_name -> muster.cluster.v1.SomeBlocks
+	33, // 54: muster.cluster.v1.BucketSummary.orphaned:type_name -> muster.cluster.v1.SomeBlocks
+	33, // 55: muster.cluster.v1.BucketSummary.unreadable:type_name -> muster.cluster.v1.SomeBlocks
+	32, // 56: muster.cluster.v1.BucketSummary.added_labels:type_name -> muster.cluster.v1.AddedLabels
+	1,  // 57: muster.cluster.v1.TenantLoss.kind:type_name -> muster.cluster.v1.TenantLoss.Kind
+	39, // 58: muster.cluster.v1.Watermark.gaps:type_name -> muster.cluster.v1.Gap
+	39, // 59: muster.cluster.v1.KeptStore.gaps:type_name -> muster.cluster.v1.Gap
+	8,  // 60: muster.cluster.v1.HeartbeatRequest.report:type_name -> muster.cluster.v1.Report
+	44, // 61: muster.cluster.v1.HeartbeatRequest.known:type_name -> muster.cluster.v1.KnownGeneration
+	55, // 62: muster.cluster.v1.HeartbeatResponse.members:type_name -> muster.cluster.v1.Health
+	71, // 63: muster.cluster.v1.HeartbeatResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
+	47, // 64: muster.cluster.v1.HeartbeatResponse.token_leases:type_name -> muster.cluster.v1.TokenLease
+	44, // 65: muster.cluster.v1.HeartbeatResponse.known:type_name -> muster.cluster.v1.KnownGeneration
+	8,  // 66: muster.cluster.v1.Health.report:type_name -> muster.cluster.v1.Report
+	13, // 67: muster.cluster.v1.Health.impaired:type_name -> muster.cluster.v1.Impairment
+	14, // 68: muster.cluster.v1.PingRequest.condition:type_name -> muster.cluster.v1.Condition
+	14, // 69: muster.cluster.v1.PingResponse.condition:type_name -> muster.cluster.v1.Condition
+	5,  // 70: muster.cluster.v1.HandLeadershipResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	5,  // 71: muster.cluster.v1.RenewLateResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	77, // 72: muster.cluster.v1.JoinResponse.member:type_name -> muster.cluster.v1.Member
+	77, // 73: muster.cluster.v1.JoinResponse.members:type_name -> muster.cluster.v1.Member
+	5,  // 74: muster.cluster.v1.JoinResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	68, // 75: muster.cluster.v1.GreetRequest.caller:type_name -> muster.cluster.v1.Announcement
+	68, // 76: muster.cluster.v1.GreetRequest.known:type_name -> muster.cluster.v1.Announcement
+	68, // 77: muster.cluster.v1.GreetResponse.me:type_name -> muster.cluster.v1.Announcement
+	68, // 78: muster.cluster.v1.GreetResponse.known:type_name -> muster.cluster.v1.Announcement
+	71, // 79: muster.cluster.v1.GreetResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
+	2,  // 80: muster.cluster.v1.Dismissal.kind:type_name -> muster.cluster.v1.Dismissal.Kind
+	3,  // 81: muster.cluster.v1.Control.Propose:input_type -> muster.cluster.v1.ProposeRequest
+	3,  // 82: muster.cluster.v1.Control.Rehearse:input_type -> muster.cluster.v1.ProposeRequest
+	6,  // 83: muster.cluster.v1.Control.Barrier:input_type -> muster.cluster.v1.BarrierRequest
+	53, // 84: muster.cluster.v1.Control.Heartbeat:input_type -> muster.cluster.v1.HeartbeatRequest
+	56, // 85: muster.cluster.v1.Control.Ping:input_type -> muster.cluster.v1.PingRequest
+	58, // 86: muster.cluster.v1.Control.HandOver:input_type -> muster.cluster.v1.HandOverRequest
+	60, // 87: muster.cluster.v1.Control.HandLeadership:input_type -> muster.cluster.v1.HandLeadershipRequest
+	62, // 88: muster.cluster.v1.Control.Renew:input_type -> muster.cluster.v1.RenewRequest
+	51, // 89: muster.cluster.v1.Control.Log:input_type -> muster.cluster.v1.LogRequest
+	49, // 90: muster.cluster.v1.Control.TenantSize:input_type -> muster.cluster.v1.TenantSizeRequest
+	66, // 91: muster.cluster.v1.Join.Join:input_type -> muster.cluster.v1.JoinRequest
+	69, // 92: muster.cluster.v1.Join.Greet:input_type -> muster.cluster.v1.GreetRequest
+	64, // 93: muster.cluster.v1.Join.RenewLate:input_type -> muster.cluster.v1.RenewLateRequest
+	4,  // 94: muster.cluster.v1.Control.Propose:output_type -> muster.cluster.v1.ProposeResponse
+	4,  // 95: muster.cluster.v1.Control.Rehearse:output_type -> muster.cluster.v1.ProposeResponse
+	7,  // 96: muster.cluster.v1.Control.Barrier:output_type -> muster.cluster.v1.BarrierResponse
+	54, // 97: muster.cluster.v1.Control.Heartbeat:output_type -> muster.cluster.v1.HeartbeatResponse
+	57, // 98: muster.cluster.v1.Control.Ping:output_type -> muster.cluster.v1.PingResponse
+	59, // 99: muster.cluster.v1.Control.HandOver:output_type -> muster.cluster.v1.HandOverResponse
+	61, // 100: muster.cluster.v1.Control.HandLeadership:output_type -> muster.cluster.v1.HandLeadershipResponse
+	63, // 101: muster.cluster.v1.Control.Renew:output_type -> muster.cluster.v1.RenewResponse
+	52, // 102: muster.cluster.v1.Control.Log:output_type -> muster.cluster.v1.LogResponse
+	50, // 103: muster.cluster.v1.Control.TenantSize:output_type -> muster.cluster.v1.TenantSizeResponse
+	67, // 104: muster.cluster.v1.Join.Join:output_type -> muster.cluster.v1.JoinResponse
+	70, // 105: muster.cluster.v1.Join.Greet:output_type -> muster.cluster.v1.GreetResponse
+	65, // 106: muster.cluster.v1.Join.RenewLate:output_type -> muster.cluster.v1.RenewLateResponse
+	94, // [94:107] is the sub-list for method output_type
+	81, // [81:94] is the sub-list for method input_type
+	81, // [81:81] is the sub-list for extension type_name
+	81, // [81:81] is the sub-list for extension extendee
+	0,  // [0:81] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_control_proto_init() }
@@ -7035,14 +6963,14 @@ func file_clusterpb_control_proto_init() {
 	}
 	file_clusterpb_state_proto_init()
 	file_clusterpb_command_proto_init()
-	file_clusterpb_control_proto_msgTypes[38].OneofWrappers = []any{}
+	file_clusterpb_control_proto_msgTypes[37].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_control_proto_rawDesc), len(file_clusterpb_control_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   72,
+			NumMessages:   71,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

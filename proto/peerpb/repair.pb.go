@@ -170,7 +170,7 @@ type DigestsRequest struct {
 	Store []byte `protobuf:"bytes,4,opt,name=store,proto3" json:"store,omitempty"`
 	// Requests digests of the stored chunks, which need no decoding (diff.ChunkDigestOf).
 	OfChunks bool `protobuf:"varint,5,opt,name=of_chunks,json=ofChunks,proto3" json:"of_chunks,omitempty"`
-	// Allows responses with TenantDigest.keepalive.
+	// Always true; a remnant for 0.9.0, which otherwise sends no keepalives.
 	Keepalives    bool `protobuf:"varint,6,opt,name=keepalives,proto3" json:"keepalives,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
