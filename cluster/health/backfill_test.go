@@ -51,7 +51,11 @@ func (k *custodianCluster) healths(silent ...string) []*clusterpb.Health {
 		}
 		for _, st := range k.state.StoresKeptBy(state.StoreOf(own)) {
 			since, _ := k.state.Custody(state.StoreOf(st.GetNumber()), state.StoreOf(own))
-			r.KeptStores = append(r.KeptStores, &clusterpb.KeptStore{Store: st.GetNumber(), Custody: since, LacksBeforeMs: k.lacks[state.StoreOf(st.GetNumber())][own]})
+			kept := &clusterpb.KeptStore{Store: st.GetNumber(), Custody: since}
+			if end := k.lacks[state.StoreOf(st.GetNumber())][own]; end != 0 {
+				kept.Gaps = []*clusterpb.Gap{{Ring: anyRing, EndMs: end}}
+			}
+			r.KeptStores = append(r.KeptStores, kept)
 		}
 	}
 	return out

@@ -70,7 +70,7 @@ func TestADigestHasTheGapsOfItsSamples(t *testing.T) {
 		b := newTestCluster(t, 3)
 		n1, n2 := b.nodes[0], b.nodes[1]
 		b.down["n3"] = true
-		b.serve(n1, NewServer(b.State, lossyData{n1.DB}, n1.marks, n1.missed, nil))
+		b.serve(n1, NewServer(b.State, lossyData{n1.DB}, n1.marks, n1.missed, n1.custodian.Kept))
 		b.missing("n2", "n2", time.Now().Add(-time.Hour), 2)
 		require.ErrorIs(t, n2.healer.round(t.Context()), errTooFewReplicas)
 		require.NotEmpty(t, n2.missed.Stores())

@@ -99,7 +99,7 @@ func TestARunningRepairLeavesAMemberWhoseDiskHangs(t *testing.T) {
 		n1, h, began := b.nodes[0], b.nodes[1].healer, time.Now()
 		b.write(0, began.Add(-time.Hour), 10, "n2")
 		b.missing("n3", "n2", began.Add(-time.Hour), 2)
-		b.serve(n1, NewServer(b.State, slowData{n1.DB, time.Hour}, n1.marks, n1.missed, nil))
+		b.serve(n1, NewServer(b.State, slowData{n1.DB, time.Hour}, n1.marks, n1.missed, n1.custodian.Kept))
 		h.cfg.Health = func() []*clusterpb.Health {
 			all := b.health()
 			all[1].Report.SelfCheck = &clusterpb.SelfCheck{FaultyLinks: []*clusterpb.Link{{Node: "n1", DiskHangs: time.Since(began) > detection}}}
