@@ -49,6 +49,7 @@ func (b *testCluster) keptStatus(p *testNode) tsdb.Status {
 	b.t.Helper()
 	kept := p.custodian.Kept(b.key)
 	require.Len(b.t, kept, 1)
+	b.samples(p) // a read opens the tenant
 	return kept[0].Status(p.DB.Status(b.key))
 }
 
@@ -238,7 +239,7 @@ func TestTheAdoptedBlocksOfADeletedTenantAreRemoved(t *testing.T) {
 	onCluster(t, func(t *testing.T, b *testCluster) {
 		n2 := b.nodes["n2"]
 		dir := b.handOver(b.nodes["n1"], n2)[0]
-		b.Apply(&clusterpb.DeleteTenant{Id: "acme"})
+		b.Apply(&clusterpb.DeleteTenant{Id: "acme", Now: true})
 		b.AddTenant("other")
 		require.NoError(t, n2.custodian.Open(t.Context()))
 		require.NoError(t, n2.custodian.Migrate(t.Context()))

@@ -18,12 +18,17 @@ type KeptStore struct {
 	NoticedBefore int64
 }
 
-// Status returns the departed store's status, given that of this node's own tenant. A later loss of this node may
-// include the added blocks, unless a power cut has caused it.
+// SharesLoss reports whether a gap of this node's own tenant may include the added blocks. They are durable, so a power
+// cut loses none of them.
+func (k KeptStore) SharesLoss(own tsdb.Gap) bool {
+	return !own.PowerCut && own.Noticed > k.NoticedBefore
+}
+
+// Status returns the departed store's status, given the status of this node's own tenant.
 func (k KeptStore) Status(own tsdb.Status) tsdb.Status {
 	status := tsdb.Status{Replayed: k.Opened && own.Replayed, Gaps: k.Gaps}
 	for _, g := range own.Gaps {
-		if !g.PowerCut && g.Noticed > k.NoticedBefore {
+		if k.SharesLoss(g) {
 			status.Gaps = tsdb.AddGap(status.Gaps, g)
 		}
 	}

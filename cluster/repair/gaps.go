@@ -205,13 +205,13 @@ func (h *Healer) fillPart(ctx context.Context, st *state.State, lost tsdb.Gap, a
 	if len(remaining) > 0 && !anyClosed {
 		return nil, errTooFewReplicas
 	}
-	if len(st.StoresKeptBy(h.self(st))) > 0 { // a custodian's loss may include a departed store's slots, which were not compared
-		st.WalkTenantsWithData(func(t *clusterpb.Tenant) {
-			if slices.ContainsFunc(h.cfg.Data.Gaps().Of(keyOf(t)), func(g tsdb.Gap) bool { return !g.PowerCut }) {
+	st.WalkTenantsWithData(func(t *clusterpb.Tenant) {
+		for _, kept := range h.cfg.Kept(keyOf(t)) {
+			if slices.ContainsFunc(h.cfg.Data.Gaps().Of(keyOf(t)), kept.SharesLoss) { // the departed store's slots were not compared
 				remaining[keyOf(t)] = []tsdb.Gap{lost}
 			}
-		})
-	}
+		}
+	})
 	for _, k := range append(deletedTenants(st), deletedTenants(h.cfg.State())...) { // deleted tenants were not compared, so their loss stays on record
 		remaining[k] = []tsdb.Gap{lost}
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/fanout"
 	"github.com/muster-metrics/muster/cluster/health"
+	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
@@ -35,6 +36,8 @@ type Config struct {
 	Data Data
 	// Watermarks records how far this store has copied the epochs that it is assigned to copy.
 	Watermarks *Watermarks
+	// Kept returns the departed nodes' stores whose blocks Data has too.
+	Kept read.KeptStores
 	// Missed tracks the samples that did not reach a replica in writes coordinated by this node.
 	Missed Misses
 	// Ready reports whether this node's tenants are open and its clock is correct.

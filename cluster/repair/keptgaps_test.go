@@ -155,7 +155,7 @@ func TestAnUnfinishedRebuildIsNotGivenUpIfItIsTheLastCopy(t *testing.T) {
 	})
 }
 
-// n1 keeps the blocks of the departed node n3, and loses some of its own samples. Two other
+// n1 has lost some of its own samples before the blocks of the departed node n3 are migrated. Two other
 // replicas are complete: n2, and the copy of n3's store.
 func TestAStoreThatANodeKeepsCountsForItsOwnGaps(t *testing.T) {
 	for keeper, name := range []string{"n1", "n2"} {
@@ -167,8 +167,8 @@ func TestAStoreThatANodeKeepsCountsForItsOwnGaps(t *testing.T) {
 				for i := range series {
 					b.write(i, from, 60, "n1", "n3")
 				}
-				b.replaceN3(keeper)
 				require.NoError(t, n1.DB.Gaps().Declare(from, from.Add(time.Minute)))
+				b.replaceN3(keeper)
 				for range 3 {
 					require.NoError(t, n1.healer.fillGaps(t.Context()))
 					clear(n1.healer.gapAttempts)
@@ -178,6 +178,25 @@ func TestAStoreThatANodeKeepsCountsForItsOwnGaps(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Two of three replicas are in n1's tenant, so its loss may have taken both copies of an acknowledged sample.
+func TestALossOfTwoReplicasInOneCustodianMustBeAccepted(t *testing.T) {
+	onCopies(t, func(t *testing.T, b *testCluster) {
+		n1, from := b.nodes[0], time.Now().Add(-10*time.Minute).Truncate(time.Minute)
+		b.writeMinute(from, "n2")
+		b.replaceN3(0)
+		require.NoError(t, n1.DB.Gaps().Declare(from, from.Add(time.Minute)))
+		b.assign()
+		b.repair()
+		require.True(t, b.keeps(n1))
+		require.Contains(t, health.ReadLimit(b.State(), b.reports(), time.Now().UnixMilli()), "already incomplete")
+		b.acceptLoss()
+		b.copyEpochs()
+		b.repair()
+		require.False(t, b.keeps(n1))
+		require.Len(t, b.samples(b.nodes[2]), series, "the target has the samples that have survived")
+	})
 }
 
 // The gap of a departed store must neither count against its custodian's own samples, nor end with their repair.

@@ -127,7 +127,7 @@ func TestADigestHasTheGapsThatEndMeanwhile(t *testing.T) {
 				require.Empty(t, n1.DB.Gaps().All())
 				b.down["n3"] = true
 			}
-		}}, n1.marks, n1.missed, nil))
+		}}, n1.marks, n1.missed, n1.custodian.Kept))
 		b.missing("n2", "n2", from, 2)
 		if err := n2.healer.round(t.Context()); err != nil {
 			require.ErrorIs(t, err, errTooFewReplicas)

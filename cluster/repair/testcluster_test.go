@@ -102,7 +102,7 @@ func (b *testCluster) open(name, dir string) *testNode {
 	}
 	b.serve(p, b.server(p))
 	p.healer = New(Config{
-		Node: name, Store: p.ID, State: b.slowState, Health: b.health, Dial: b.dial, Data: p.DB, Missed: p.missed, Watermarks: p.marks,
+		Node: name, Store: p.ID, State: b.slowState, Health: b.health, Dial: b.dial, Data: p.DB, Missed: p.missed, Watermarks: p.marks, Kept: p.custodian.Kept,
 		Ready: func() bool { return true }, Window: 2 * time.Hour, Settle: time.Nanosecond, Series: func() int64 { return 10 },
 		File: t.TempDir() + "/compared.json", Log: slog.New(slog.NewTextHandler(t.Output(), nil)), Reg: prometheus.NewRegistry(),
 	})
