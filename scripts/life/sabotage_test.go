@@ -114,7 +114,7 @@ func TestSabotagedAlertingIsCaught(t *testing.T) {
 			"TestLife", "stop,stop,stop", "FAILED: MusterNodeDown.* still fired",
 		},
 		"a tolerated fault pages": {
-			shipped, "(muster_cluster_critical_problems or ", "(muster_cluster_problems or ",
+			shipped, "muster_cluster_critical_problems unless", "muster_cluster_problems unless",
 			"TestCalm", "maintenance", "FAILED: .* the critical alert MusterUnhealthy",
 		},
 		"one of two Alertmanagers pages": {
