@@ -22,7 +22,7 @@ import (
 // childEnv makes the test binary run a migration, and send itself SIGKILL. Its value has the step and the directory.
 const childEnv = "MUSTER_CUSTODY_CHILD"
 
-// steppingData calls step before a block is added, when its files are linked, and before it is marked as added.
+// steppingData calls step before a block is added, when its files are written, and before it is marked as added.
 type steppingData struct {
 	Data
 	step func()

@@ -9,11 +9,11 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"slices"
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/prometheus/storage"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 
 	"github.com/muster-metrics/muster/cluster/health"
@@ -28,7 +28,10 @@ import (
 // Data is this node's own store. It is implemented by *tsdb.DB.
 type Data interface {
 	AddBlock(key tsdb.Key, write func(dir string) (promtsdb.BlockMeta, error)) error
+	RepairQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error)
 	Gaps() tsdb.Gaps
+	Space() tsdb.Space
+	SyncLogs() error
 }
 
 // CustodianConfig configures a Custodian. Every and Log are optional.
@@ -64,7 +67,7 @@ func NewCustodian(cfg CustodianConfig) *Custodian {
 	return &Custodian{cfg: cfg}
 }
 
-// Open adds the blocks to the tenants, which must be open. A block that cannot be added is a gap until Migrate adds it.
+// Open adds the blocks to the tenants, which must be open. Migrate retries the blocks that cannot be added.
 func (c *Custodian) Open(ctx context.Context) error {
 	var lastNoticed int64
 	for _, g := range c.cfg.Data.Gaps().All() {
@@ -75,7 +78,7 @@ func (c *Custodian) Open(ctx context.Context) error {
 		return fmt.Errorf("open the blocks of departed nodes: %w", err)
 	}
 	for _, s := range stores {
-		c.logFailure(ctx, c.addBlocks(ctx, c.cfg.State(), s))
+		c.logFailure(ctx, c.addBlocks(ctx, c.cfg.State(), s, false))
 	}
 	if err := ctx.Err(); err != nil {
 		return err
@@ -112,10 +115,11 @@ func (c *Custodian) Migrate(ctx context.Context) error {
 	var errs []error
 	var left []*adoptedStore
 	for _, s := range *stores {
-		err := c.addBlocks(ctx, st, s)
 		departed := st.StoreByID(s.id)
 		_, isKept := st.Custody(ring.Store(departed.GetNumber()), c.self(st))
-		if err == nil && departed != nil && c.self(st) != 0 && !isKept {
+		hasEnded := departed != nil && c.self(st) != 0 && !isKept
+		err := c.addBlocks(ctx, st, s, hasEnded || st.Supports(state.MigratedCustody))
+		if err == nil && hasEnded {
 			err = durable.RemoveDir(s.dir)
 			if err == nil {
 				c.cfg.Log.Info("migrated the blocks of a departed node", "node", departed.GetNode())
@@ -123,9 +127,12 @@ func (c *Custodian) Migrate(ctx context.Context) error {
 			}
 		}
 		left = append(left, s)
-		errs = append(errs, err, s.removeBlocks(st))
+		errs = append(errs, err, s.removeLeftovers(st))
 	}
 	c.stores.Store(&left)
+	if err := errors.Join(errs...); err != nil {
+		return err // a custody must not end before its samples are readable
+	}
 	for _, departed := range st.StoresKeptBy(c.self(st)) {
 		errs = append(errs, c.endCustody(ctx, st, departed))
 	}
@@ -136,40 +143,21 @@ func (c *Custodian) self(st *state.State) ring.Store {
 	return ring.Store(st.StoreByID(c.cfg.Store[:]).GetNumber())
 }
 
-// addBlocks adds a store's blocks to the tenants that exist or can be restored.
-func (c *Custodian) addBlocks(ctx context.Context, st *state.State, s *adoptedStore) (failed error) {
+// addBlocks adds a store's samples to the tenants that exist or can be restored. If remove is set, it then removes the
+// blocks, which the previous release would need after a rollback.
+func (c *Custodian) addBlocks(ctx context.Context, st *state.State, s *adoptedStore, remove bool) (failed error) {
 	for _, t := range s.Tenants {
 		for _, b := range t.Blocks {
-			if b.added.Load() || !tenantExists(st, t.key()) || ctx.Err() != nil {
+			stage := b.stage.Load()
+			if stage == removed || stage == added && !remove || !tenantExists(st, t.key()) || ctx.Err() != nil {
 				continue
 			}
-			dir := filepath.Join(s.dir, t.key().String(), b.ULID.String())
-			added, err := addBlock(ctx, c.cfg.Data, t.key(), dir)
-			b.added.Store(added)
-			if err != nil {
-				failed = errors.Join(failed, fmt.Errorf("%s: %w", dir, err))
+			if err := s.migrateBlock(ctx, c.cfg.Data, t.key(), b, remove); err != nil {
+				failed = cmp.Or(failed, fmt.Errorf("block %s of tenant %s in %s: %w", b.ULID, t.Tenant, s.dir, err))
 			}
 		}
 	}
 	return cmp.Or(ctx.Err(), failed)
-}
-
-// removeBlocks removes the blocks of deleted tenants. It removes added blocks only once the cluster cannot return to
-// the previous release, which reads them here.
-func (s *adoptedStore) removeBlocks(st *state.State) (failed error) {
-	for _, t := range s.Tenants {
-		dir := filepath.Join(s.dir, t.key().String())
-		newest := max(st.Tenant(t.Tenant).GetIncarnation(), st.Tombstone(t.Tenant).GetIncarnation())
-		if !tenantExists(st, t.key()) && newest >= t.Incarnation {
-			failed = errors.Join(failed, os.RemoveAll(dir))
-		}
-		for _, b := range t.Blocks {
-			if b.added.Load() && st.Supports(state.MigratedCustody) {
-				failed = errors.Join(failed, os.RemoveAll(filepath.Join(dir, b.ULID.String())))
-			}
-		}
-	}
-	return failed
 }
 
 // endCustody gives up a departed store once the members have copied it, or if this node never received all of it.
@@ -214,7 +202,7 @@ func (c *Custodian) kept(st *state.State, departed *clusterpb.Store, key tsdb.Ke
 	}
 	s := c.sealed(st, departed)
 	if s != nil {
-		k.Gaps, k.NoticedBefore = s.gapsOf(key), s.noticedBefore
+		s.describe(&k, key)
 	}
 	return k, s != nil
 }

@@ -91,7 +91,7 @@ func TestAKeptStoreRespondsOnceItsBlocksAreAdded(t *testing.T) {
 	})
 }
 
-// The previous release reads the blocks from adopted/ after a rollback, and does not erase series in their second names.
+// The previous release reads the blocks from adopted/ after a rollback, so their deleted series are not erased yet.
 func TestAdoptedBlocksStayUntilNoRollbackIsPossible(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -152,16 +152,17 @@ func (fullDisk) AddBlock(tsdb.Key, func(string) (promtsdb.BlockMeta, error)) err
 	return oslimit.ErrDiskFull
 }
 
-func TestBlocksThatCannotBeAddedStayAndCountAsGaps(t *testing.T) {
+func TestBlocksThatCannotBeAddedStayAndCountAsUnavailable(t *testing.T) {
 	onCluster(t, func(t *testing.T, b *testCluster) {
 		n2 := b.nodes["n2"]
 		dirs := b.handOver(b.nodes["n3"], n2)
 		n2.custodian.cfg.Data = fullDisk{n2.DB}
 		require.NoError(t, n2.custodian.Open(t.Context()))
-		require.NotEmpty(t, b.keptStatus(n2).Gaps)
+		require.False(t, b.keptStatus(n2).Replayed)
 		for range 2 {
 			require.ErrorIs(t, n2.custodian.Migrate(t.Context()), oslimit.ErrDiskFull)
 		}
+		require.NotEmpty(t, b.State().StoresKeptBy(n2.Store))
 		require.DirExists(t, dirs[0])
 		n2.custodian.cfg.Data = n2.DB
 		b.migrate(n2)
@@ -173,10 +174,11 @@ func TestBlocksThatCannotBeAddedStayAndCountAsGaps(t *testing.T) {
 func TestOnlyALaterLossOfTheCustodianCountsForTheKeptStore(t *testing.T) {
 	onCluster(t, func(t *testing.T, b *testCluster) {
 		n2 := b.nodes["n2"]
-		b.handOver(b.nodes["n3"], n2)
+		b.handOver(b.nodes["n1"], n2)
 		require.NoError(t, n2.DB.Gaps().Declare(time.Now(), time.Now()))
 		require.NoError(t, n2.custodian.Open(t.Context()))
 		require.Empty(t, b.keptStatus(n2).Gaps)
+		b.migrate(n2)
 		require.NoError(t, n2.DB.Gaps().Declare(base, base))
 		require.NoError(t, n2.custodian.Open(t.Context()))
 		require.NotEmpty(t, b.keptStatus(n2).Gaps)

@@ -10,11 +10,11 @@ type KeptStore struct {
 	ID []byte
 	// Custody is the revision at which this node became the store's custodian.
 	Custody uint64
-	// Opened is false until this node has tried to add the blocks.
+	// Opened is false while the tenant may lack the samples of an intact block.
 	Opened bool
 	// Gaps are the times that the departed store lacked, and the times of the blocks that were not added.
 	Gaps []tsdb.Gap
-	// NoticedBefore is the Gap.Noticed of this node's last loss before it added the first block.
+	// NoticedBefore is the Gap.Noticed of this node's last loss before it compared all blocks with its tenants.
 	NoticedBefore int64
 }
 

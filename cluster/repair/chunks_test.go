@@ -82,7 +82,7 @@ func TestAWindowIsCopiedChunkByChunkAndSentOnce(t *testing.T) {
 					}})
 				}
 				n3.reader.ReportShipped(func(tsdb.Key, int64, int64) string { n3Sends.Store(true); return "" })
-				minutes := minutesBetween(from, from+2*time.Hour.Milliseconds()-1)
+				minutes := diff.MinutesBetween(from, from+2*time.Hour.Milliseconds()-1)
 				in := diff.NewMinutes(minutes)
 				n2.healer.progress.begin(len(minutes))
 				require.NoError(t, n2.healer.fetchAll(t.Context(), b.State(), minutes, scope{written: periodOf(in)},

@@ -357,12 +357,3 @@ func timesOf(in diff.Minutes) (out []*peerpb.Interval) {
 	}
 	return out
 }
-
-// minutesBetween returns the Unix minutes that overlap the range from mint to maxt, both in Unix
-// milliseconds.
-func minutesBetween(mint, maxt int64) (minutes []int64) {
-	for n := diff.MinuteOf(mint); n <= diff.MinuteOf(maxt); n++ {
-		minutes = append(minutes, n)
-	}
-	return minutes
-}

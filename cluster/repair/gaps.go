@@ -157,7 +157,7 @@ func (h *Healer) fillPart(ctx context.Context, st *state.State, lost tsdb.Gap, a
 	// Losses are recorded by write time. The lost samples may have older timestamps, or timestamps
 	// ahead of the clock.
 	sampleRange := st.Reach()(ring.Period{Begin: lost.Mint, End: lost.Maxt})
-	minutes := minutesBetween(sampleRange.Begin, min(sampleRange.End, time.Now().Add(maxLookback).UnixMilli()))
+	minutes := diff.MinutesBetween(sampleRange.Begin, min(sampleRange.End, time.Now().Add(maxLookback).UnixMilli()))
 	h.progress.begin(len(minutes))
 	defer h.progress.end()
 	written := withClockSlack(ring.Period{Begin: lost.Mint, End: lost.Maxt})

@@ -67,7 +67,7 @@ const disputedWindows = 12
 // node that times out.
 func (h *fetcher) fetchFromHolders(ctx context.Context, st *state.State, window ring.Period, timedOut map[string]bool, wanted func(tsdb.Key, *ring.Span) []ring.Period) (faults []fault, failed error) {
 	f := &holderFetch{
-		windowFetch: &windowFetch{fetcher: h, st: st, minutes: diff.NewMinutes(minutesBetween(window.Begin, window.End)), timedOut: timedOut, forCopying: true},
+		windowFetch: &windowFetch{fetcher: h, st: st, minutes: diff.NewMinutes(diff.MinutesBetween(window.Begin, window.End)), timedOut: timedOut, forCopying: true},
 		self:        h.self(st), wanted: wanted, sources: h.sourcesOf(st, window), copies: map[peer]map[tsdb.Key]coverage.Copy{},
 	}
 	f.announced, f.strays = announcedNodes(st, h.cfg.Health()), straysOf(st, f.self, window)

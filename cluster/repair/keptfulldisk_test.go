@@ -45,6 +45,7 @@ func TestAnAcceptedLossDoesNotCoverAdoptedBlocksThatAwaitDiskSpace(t *testing.T)
 
 		disk.isFull = false
 		require.NoError(t, n1.custodian.Migrate(t.Context()))
+		b.repair() // the first pass creates the tenant on n4, and the second opens it
 		b.copyEpochs()
 		require.False(t, b.keeps(n1))
 		require.NotEmpty(t, b.samples(b.nodes[2]), "n4 is the only target of the departed store")

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/tsdb/diff"
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
@@ -74,7 +75,7 @@ func (h *Healer) saveState() error {
 		answer := h.cfg.Missed.Answer(store, 0)
 		note := missedNote{Written: ring.Period{Begin: answer.GetWrittenFrom(), End: answer.GetWrittenTo()}}
 		for _, t := range answer.GetTimes() {
-			note.Minutes = append(note.Minutes, minutesBetween(t.GetMinTime(), t.GetMaxTime())...)
+			note.Minutes = append(note.Minutes, diff.MinutesBetween(t.GetMinTime(), t.GetMaxTime())...)
 		}
 		m.Missed[store] = note
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/scripts/testkit"
+	"github.com/muster-metrics/muster/tsdb/diff"
 )
 
 // moveTenant moves the tenant to a new ring of n1, n2 and n3, which has fewer slots than the old ring.
@@ -89,7 +90,7 @@ func TestTheOldRingFetchesNothingThatWasWrittenAfterAMove(t *testing.T) {
 		}
 		b.moveTenant(moved)
 		b.writeAll(moved.Add(30 * time.Minute))
-		b.nodes[0].missed.Add(n4.Store, slices.Values(minutesBetween(from.UnixMilli(), to.UnixMilli())), ring.Period{Begin: from.UnixMilli(), End: to.UnixMilli()})
+		b.nodes[0].missed.Add(n4.Store, slices.Values(diff.MinutesBetween(from.UnixMilli(), to.UnixMilli())), ring.Period{Begin: from.UnixMilli(), End: to.UnixMilli()})
 		require.NoError(t, n4.healer.round(t.Context()))
 		require.Equal(t, want, b.samples(n4))
 	})
@@ -103,7 +104,7 @@ func TestSamplesFetchedFromAnotherRouteAreNoDifference(t *testing.T) {
 		b.writeAll(from.Add(time.Minute), "n5")
 		b.moveTenant(moved)
 		b.writeAll(from.Add(20 * time.Second))
-		minute := minutesBetween(from.UnixMilli(), from.UnixMilli())
+		minute := diff.MinutesBetween(from.UnixMilli(), from.UnixMilli())
 		b.nodes[0].missed.Add(n4.Store, slices.Values(minute), ring.Period{Begin: from.UnixMilli(), End: from.UnixMilli()})
 		require.NoError(t, n4.healer.round(t.Context()))
 		require.Equal(t, 30, slices.Max(slices.Collect(maps.Values(b.samples(n4)))))

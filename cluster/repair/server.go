@@ -207,7 +207,7 @@ func minutesOf(times []*peerpb.Interval) (diff.Minutes, error) {
 		if from > to || len(all) > 0 && (from <= all[len(all)-1] || to-all[0] >= maxMinutes) || to-from >= maxMinutes {
 			return diff.Minutes{}, status.Errorf(codes.InvalidArgument, "time ranges are out of order or span more than %d minutes", maxMinutes)
 		}
-		all = append(all, minutesBetween(t.GetMinTime(), t.GetMaxTime())...)
+		all = append(all, diff.MinutesBetween(t.GetMinTime(), t.GetMaxTime())...)
 	}
 	return diff.NewMinutes(all), nil
 }

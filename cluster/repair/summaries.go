@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/tsdb/diff"
 )
 
 // summaryPauseFactor is the minimum ratio of the pause after a repair from summaries to its duration. A summary's range
@@ -60,7 +61,7 @@ func (h *Healer) fetchSummarized(ctx context.Context) error {
 	var minutes []int64
 	for node, one := range s.waiting {
 		if one != s.fetched[node] {
-			minutes = append(minutes, minutesBetween(max(one.times.Begin, possible.Begin), min(one.times.End, possible.End))...)
+			minutes = append(minutes, diff.MinutesBetween(max(one.times.Begin, possible.Begin), min(one.times.End, possible.End))...)
 			written = ring.Period{Begin: min(written.Begin, one.written.Begin), End: max(written.End, one.written.End)}
 		}
 	}

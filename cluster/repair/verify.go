@@ -41,7 +41,7 @@ const maxDifferences = 1000
 // anything. Samples from the last minute may still be in flight.
 func (h *Healer) Compare(ctx context.Context, p Period) (found []Difference, err error) {
 	const ms = int64(time.Minute / time.Millisecond)
-	minutes := minutesBetween(max(p.From, time.Now().Add(-maxLookback).UnixMilli()), min(p.To, time.Now().UnixMilli()))
+	minutes := diff.MinutesBetween(max(p.From, time.Now().Add(-maxLookback).UnixMilli()), min(p.To, time.Now().UnixMilli()))
 	st := h.cfg.State()
 	var errs []error
 	for _, window := range h.windows(minutes) {

@@ -85,3 +85,11 @@ func (m Minutes) All() iter.Seq[int64] {
 		}
 	}
 }
+
+// MinutesBetween lists the Unix minutes that overlap the inclusive range [mint, maxt].
+func MinutesBetween(mint, maxt int64) (minutes []int64) {
+	for n := MinuteOf(mint); n <= MinuteOf(maxt); n++ {
+		minutes = append(minutes, n)
+	}
+	return minutes
+}

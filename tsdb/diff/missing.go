@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
+	"github.com/prometheus/prometheus/tsdb/chunks"
 
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/pace"
@@ -51,15 +52,25 @@ func (m *Missing) WriteBlock(ctx context.Context, dir string) (meta promtsdb.Blo
 	}
 	defer w.Close()
 	w.Throttle.Yields = true
-	if more, err = m.writeSeries(ctx, w); err == nil {
+	if more, err = m.eachSeries(ctx, w.Add, func() bool { return w.EntryBytes() >= blockEntryBytes }); err == nil {
 		meta, err = w.Finish(ctx)
 	}
 	return meta, more, err
 }
 
-// writeSeries writes the missing chunks of each series until the block is full. It reports whether
+// Exists reports whether any sample is missing. It consumes the series sets.
+func (m *Missing) Exists(ctx context.Context) (found bool, err error) {
+	note := func(_ labels.Labels, metas []chunks.Meta) error {
+		found = len(metas) > 0
+		return nil
+	}
+	_, err = m.eachSeries(ctx, note, func() bool { return found })
+	return found, err
+}
+
+// eachSeries passes the missing chunks of each series to add, until isFull returns true. It reports whether
 // more series may remain.
-func (m *Missing) writeSeries(ctx context.Context, w *blockdir.Writer) (more bool, err error) {
+func (m *Missing) eachSeries(ctx context.Context, add func(labels.Labels, []chunks.Meta) error, isFull func() bool) (more bool, err error) {
 	if !m.begun {
 		m.nextLocal()
 		m.begun, m.theirsValid = true, m.theirs.Next()
@@ -69,7 +80,7 @@ func (m *Missing) writeSeries(ctx context.Context, w *blockdir.Writer) (more boo
 		if err := ctx.Err(); err != nil {
 			return false, err
 		}
-		if w.EntryBytes() >= blockEntryBytes {
+		if isFull() {
 			return true, m.ours.Err()
 		}
 		throttle.Wait()
@@ -84,7 +95,7 @@ func (m *Missing) writeSeries(ctx context.Context, w *blockdir.Writer) (more boo
 		}
 		metas, err := m.series.missing(ours, theirs)
 		if err == nil {
-			err = w.Add(theirs.Labels(), metas)
+			err = add(theirs.Labels(), metas)
 		}
 		if err != nil {
 			return false, err
