@@ -6,7 +6,6 @@ import (
 	"os"
 	"os/exec"
 	"strconv"
-	"strings"
 	"syscall"
 	"testing"
 
@@ -19,7 +18,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// childEnv makes the test binary run a migration, and send itself SIGKILL. Its value has the step and the directory.
+// childEnv makes the test binary migrate the nodes in its working directory, and send itself SIGKILL at the given step.
 const childEnv = "MUSTER_CUSTODY_CHILD"
 
 // steppingData calls step before a block is added, when its files are written, and before it is marked as added.
@@ -45,8 +44,8 @@ func resumeCustody(t *testing.T, dir string) (*testCluster, *testNode) {
 }
 
 // migrateUntilKilled is the child process. Each read of the control state is a step too, which separates the rounds.
-func migrateUntilKilled(t *testing.T, dir string, stepsLeft int) {
-	b, n2 := resumeCustody(t, dir)
+func migrateUntilKilled(t *testing.T, stepsLeft int) {
+	b, n2 := resumeCustody(t, ".")
 	step := func() {
 		stepsLeft--
 		if stepsLeft == 0 {
@@ -70,13 +69,15 @@ func migrateUntilKilled(t *testing.T, dir string, stepsLeft int) {
 }
 
 func TestTheMigrationSurvivesAKillAtEachStep(t *testing.T) {
-	if step, dir, isChild := strings.Cut(os.Getenv(childEnv), " "); isChild {
+	if step, isChild := os.LookupEnv(childEnv); isChild {
 		steps, err := strconv.Atoi(step)
 		require.NoError(t, err)
-		migrateUntilKilled(t, dir, steps)
+		migrateUntilKilled(t, steps)
 		return
 	}
 	testkit.Long(t)
+	exe, err := os.Executable()
+	require.NoError(t, err)
 	before := t.TempDir()
 	t.Run("hand over", func(t *testing.T) {
 		b := newTestClusterIn(t, before)
@@ -85,8 +86,9 @@ func TestTheMigrationSurvivesAKillAtEachStep(t *testing.T) {
 	for step := 1; ; step++ {
 		dir := t.TempDir()
 		require.NoError(t, os.CopyFS(dir, os.DirFS(before)))
-		child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
-		child.Env = append(os.Environ(), fmt.Sprint(childEnv, "=", step, " ", dir))
+		child := exec.CommandContext(t.Context(), exe, "-test.run=^"+t.Name()+"$")
+		child.Env = append(os.Environ(), fmt.Sprint(childEnv, "=", step))
+		child.Dir = dir
 		out, err := child.CombinedOutput()
 		if err == nil {
 			require.Greater(t, step, 10)
