@@ -16,6 +16,7 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/scripts/upgrade/rollout"
+	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
 // recordedCluster unpacks an archive of a killed cluster into a bed whose nodes have the recorded addresses. Two tests
@@ -25,12 +26,17 @@ func recordedCluster(t *testing.T, name string) (*bed, *rollout.Inventory) {
 	b := emptyBed(t, 0)
 	inventory, err := rollout.Unpack(filepath.Join(releasedIn, "clusters", name+".tar.gz"), b.dir)
 	require.NoError(t, err)
+	var run struct {
+		BootID string `json:"boot_id"`
+	}
+	require.NoError(t, durable.ReadJSON(filepath.Join(b.dir, "n1", "tenants", "run.json"), &run))
 	for _, host := range inventory.Hosts {
 		b.net = host[:strings.LastIndexByte(host, '.')]
 		b.add(func(c *server.Config) {
 			c.Peer = net.JoinHostPort(host, strconv.Itoa(rollout.PeerPort))
 			c.Bucket = fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", filepath.Join(b.dir, rollout.BucketDir))
 			c.Timing.Upgrade = time.Second
+			c.BootID = run.BootID // with another ID, the kill would count as a power cut of all nodes
 		})
 	}
 	return b, inventory
