@@ -200,6 +200,7 @@ type querySettings struct {
 	QuerySamples     *int64    `json:"query_samples"`
 	QueryConcurrency *int64    `json:"query_concurrency"`
 	QueryCache       *bool     `json:"query_cache,omitempty"`
+	QueryFolding     *bool     `json:"query_folding,omitempty"`
 }
 
 func querySettingsOf(st *state.State) querySettings {
@@ -207,6 +208,7 @@ func querySettingsOf(st *state.State) querySettings {
 	timeout := durationOf(q.Timeout.Milliseconds())
 	out := querySettings{QueryTimeout: &timeout, QuerySamples: &q.Samples, QueryConcurrency: &q.Concurrency}
 	out.QueryCache = new(state.CachesResults(st))
+	out.QueryFolding = new(state.FoldsQueries(st))
 	return out
 }
 
@@ -222,6 +224,7 @@ func (q querySettings) apply(s *clusterpb.Settings) error {
 	s.QuerySamples = nilIfDefault(q.QuerySamples, usual.Samples)
 	s.QueryConcurrency = nilIfDefault(q.QueryConcurrency, usual.Concurrency)
 	s.QueryCache = nilIfDefault(q.QueryCache, true)
+	s.QueryFolding = nilIfDefault(q.QueryFolding, true)
 	return nil
 }
 

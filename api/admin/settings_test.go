@@ -18,7 +18,7 @@ func TestSettings(t *testing.T) {
 			`"tenant_defaults":{"retention":"15d","out_of_order_window":"2h","future_window":"10m","durability":"fsync","limits":{"label_names_per_series":64,` +
 			`"label_name_length":1024,"label_value_length":4096,"exemplars":100000},` +
 			`"ha":{"enabled":true},"otlp":{"promote_scope_metadata":true},"rules":{"max_sample_wait":"15m"}},"dead_after":"30m","maintenance":false,"move_series_per_second":20000,` +
-			`"query_timeout":"2m","query_samples":50000000,"query_concurrency":20,"query_cache":true,"deletion_delay":"1d","history":"manage","ignored_external_labels":[],` +
+			`"query_timeout":"2m","query_samples":50000000,"query_concurrency":20,"query_cache":true,"query_folding":true,"deletion_delay":"1d","history":"manage","ignored_external_labels":[],` +
 			`"trusted_networks":["127.0.0.0/8","::1/128"],"version":`
 		if !strings.HasPrefix(got.text, want) {
 			t.Errorf("settings %s\nwant %s", got.text, want)

@@ -154,7 +154,7 @@ func TestAQueryOfTooManySeriesIsRefusedBeforeItReadsChunks(t *testing.T) {
 			budget     int64
 		}{
 			{"query", instant(`{job!=""}`), crowdBudget},
-			{"query", instant(`topk(3, {job!=""})`), crowdBudget},
+			{"query", instant(`topk(101, {job!=""})`), crowdBudget},
 			{"query", instant(`count by (__name__) ({job!=""})`), crowdBudget / 3},
 			{"query_range", overRange(`sum(m0)`, 1000) + "&stats=true", crowdBudget}, // not in pieces
 			{"query_range", overRange(`{job!=""}`, 1000), crowdBudget},

@@ -12,6 +12,9 @@ type metrics struct {
 	pieces     prometheus.Counter
 
 	cacheHits, cacheMisses prometheus.Counter
+
+	folds         prometheus.Counter
+	foldFallbacks *prometheus.CounterVec
 }
 
 func newMetrics(a *API, reg prometheus.Registerer) *metrics {
@@ -37,6 +40,14 @@ func newMetrics(a *API, reg prometheus.Registerer) *metrics {
 	return &metrics{
 		cacheHits:   steps.WithLabelValues("hit"),
 		cacheMisses: steps.WithLabelValues("miss"),
+		folds: auto.NewCounter(prometheus.CounterOpts{
+			Name: "muster_query_folds_total",
+			Help: "Selectors that were evaluated in one pass with their range function or aggregation.",
+		}),
+		foldFallbacks: auto.NewCounterVec(prometheus.CounterOpts{
+			Name: "muster_query_fold_fallbacks_total",
+			Help: "Selectors that a fold has left to the PromQL engine, by reason: groups, histograms, labels, values, memory or error.",
+		}, []string{"reason"}),
 		pieces: auto.NewCounter(prometheus.CounterOpts{
 			Name: "muster_query_pieces_total",
 			Help: "Pieces in which range queries ran because they did not fit into memory.",

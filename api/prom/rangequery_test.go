@@ -17,7 +17,7 @@ func TestARangeQueryThatDoesNotFitRunsInPieces(t *testing.T) {
 		m := b.members[0]
 		cfg := m.api.cfg
 		cfg.Memory = nil
-		form := overRange("sort(topk(3,m))", 6000) + "&limit=2"
+		form := overRange("sort(topk(3,abs(m)))", 6000) + "&limit=2"
 		want := ask(t, New(cfg).Tenant("a"), "query_range", form)
 		require.Len(t, want.Warnings, 2)
 		require.Equal(t, want, ask(t, m.api.Tenant("a"), "query_range", form))
@@ -28,8 +28,8 @@ func TestARangeQueryThatDoesNotFitRunsInPieces(t *testing.T) {
 		require.Zero(t, refused)
 		for form, obstacle := range map[string]string{
 			form + "&stats=all": "the stats parameter",
-			overRange("topk(3,m)-scalar(sum(m@end()))", 6000):                "the @ modifier",
-			overRange("topk(3,m)-scalar(sum(m@end()))", 6000) + "&stats=all": "the stats parameter and the @ modifier",
+			overRange("topk(3,abs(m))-scalar(sum(m@end()))", 6000):                "the @ modifier",
+			overRange("topk(3,abs(m))-scalar(sum(m@end()))", 6000) + "&stats=all": "the stats parameter and the @ modifier",
 		} {
 			got := ask(t, m.api.Tenant("a"), "query_range", form)
 			require.Equal(t, http.StatusUnprocessableEntity, got.code)

@@ -84,7 +84,7 @@ func TestWaitingQueriesBlockNoOtherQuery(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newWideCluster(t, 1)
-		m, large := b.members[0], overRange("count(m)", 2000)
+		m, large := b.members[0], overRange("stddev(m)", 2000)
 		heavy := occupy(t, m.api.cfg.Memory, "a")
 		var running sync.WaitGroup
 		codes := make([]int, 2*m.api.limits().Concurrency)

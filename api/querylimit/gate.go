@@ -46,3 +46,9 @@ func (g *Gate) Waiting() int {
 	_, waiting := g.reads.Usage()
 	return waiting
 }
+
+// Running returns the number of admitted reads.
+func (g *Gate) Running() int {
+	running, _ := g.reads.Usage()
+	return int(running)
+}

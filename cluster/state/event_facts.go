@@ -120,6 +120,7 @@ func settingsEventFields(s *clusterpb.Settings) []eventField {
 		{field: "query_samples", value: textIfSet(s.QuerySamples, numberText)},
 		{field: "query_concurrency", value: textIfSet(s.QueryConcurrency, numberText)},
 		{field: "query_cache", value: textIfSet(s.QueryCache, strconv.FormatBool)},
+		{field: "query_folding", value: textIfSet(s.QueryFolding, strconv.FormatBool)},
 		{field: "history", value: HistoryOf(s)},
 		{field: "ignored_external_labels", list: s.GetIgnoredExternalLabels().GetNames()},
 		{field: "keep_split_label", value: strconv.FormatBool(s.GetKeepSplitLabel())},

@@ -1,6 +1,10 @@
 package state
 
-import "github.com/muster-metrics/muster/proto/clusterpb"
+import (
+	"cmp"
+
+	"github.com/muster-metrics/muster/proto/clusterpb"
+)
 
 // Feature is a capability that requires a minimum cluster version. Its value is that version.
 type Feature uint32
@@ -15,6 +19,8 @@ const (
 	SourceLabels Feature = 11
 	// MigratedCustody lets a node remove the blocks in adopted/ that its tenants have. An older node would miss them after a rollback.
 	MigratedCustody Feature = 11
+	// featureFoldingSetting enables the setting query_folding.
+	featureFoldingSetting Feature = 11
 	// featureUnhashedTexts leaves events and the texts of refusals out of State.Hash.
 	featureUnhashedTexts Feature = 11
 )
@@ -73,8 +79,11 @@ func CheckFeatures(st *State, cmd *clusterpb.Command) *clusterpb.Refusal {
 
 // requirementOf returns the newest feature above ServedVersion that a command uses and the field that uses it, or 0.
 func requirementOf(cmd *clusterpb.Command) (f Feature, field string) {
-	if cmd.GetPutSettings().GetSettings().GetTrustedNetworks() != nil || cmd.GetRestoreState().GetSettings().GetTrustedNetworks() != nil {
+	switch s := cmp.Or(cmd.GetPutSettings().GetSettings(), cmd.GetRestoreState().GetSettings()); {
+	case s.GetTrustedNetworks() != nil:
 		return SafeDefaults, "trusted_networks"
+	case s != nil && s.QueryFolding != nil:
+		return featureFoldingSetting, "query_folding"
 	}
 	return 0, ""
 }

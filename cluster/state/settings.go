@@ -56,7 +56,12 @@ const (
 // HistoryOf returns the setting history.
 func HistoryOf(s *clusterpb.Settings) string { return cmp.Or(s.GetHistory(), HistoryOff) }
 
-// CachesResults reports whether the setting query_cache is supported and on.
+// FoldsQueries reports whether the setting query_folding is on.
+func FoldsQueries(st *State) bool {
+	return st.Settings() == nil || st.Settings().QueryFolding == nil || st.Settings().GetQueryFolding()
+}
+
+// CachesResults reports whether the setting query_cache is on.
 func CachesResults(st *State) bool {
 	return st.Settings() == nil || st.Settings().QueryCache == nil || st.Settings().GetQueryCache()
 }

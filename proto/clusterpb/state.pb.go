@@ -4418,8 +4418,10 @@ type Settings struct {
 	// The networks whose clients need neither TLS nor a credential, unless another setting requires them. Absent means
 	// loopback, and unchanged in a command. Requires cluster version 11.
 	TrustedNetworks *Networks `protobuf:"bytes,57,opt,name=trusted_networks,json=trustedNetworks,proto3" json:"trusted_networks,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Whether nodes fold aggregations instead of leaving them to the engine. Absent means true. Requires cluster version 11.
+	QueryFolding  *bool `protobuf:"varint,58,opt,name=query_folding,json=queryFolding,proto3,oneof" json:"query_folding,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Settings) Reset() {
@@ -4632,6 +4634,13 @@ func (x *Settings) GetTrustedNetworks() *Networks {
 		return x.TrustedNetworks
 	}
 	return nil
+}
+
+func (x *Settings) GetQueryFolding() bool {
+	if x != nil && x.QueryFolding != nil {
+		return *x.QueryFolding
+	}
+	return false
 }
 
 // Networks is a list of prefixes, such as 10.0.0.0/8, that can be present although it is empty.
@@ -7056,8 +7065,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\aproblem\x18\b \x01(\tR\aproblem\"?\n" +
 	"\vOtherBlocks\x12\x18\n" +
 	"\areplica\x18\x01 \x01(\tR\areplica\x12\x16\n" +
-	"\x06blocks\x18\x02 \x01(\x04R\x06blocks\"\xe0\n" +
-	"\n" +
+	"\x06blocks\x18\x02 \x01(\x04R\x06blocks\"\x9c\v\n" +
 	"\bSettings\x12%\n" +
 	"\x0edefault_tenant\x18\x01 \x01(\tR\rdefaultTenant\x12!\n" +
 	"\ftenant_label\x18\x02 \x01(\tR\vtenantLabel\x12#\n" +
@@ -7090,12 +7098,14 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\vquery_cache\x187 \x01(\bH\x04R\n" +
 	"queryCache\x88\x01\x01\x12(\n" +
 	"\x10keep_split_label\x188 \x01(\bR\x0ekeepSplitLabel\x12F\n" +
-	"\x10trusted_networks\x189 \x01(\v2\x1b.muster.cluster.v1.NetworksR\x0ftrustedNetworksB\x14\n" +
+	"\x10trusted_networks\x189 \x01(\v2\x1b.muster.cluster.v1.NetworksR\x0ftrustedNetworks\x12(\n" +
+	"\rquery_folding\x18: \x01(\bH\x05R\fqueryFolding\x88\x01\x01B\x14\n" +
 	"\x12_deletion_delay_msB\x13\n" +
 	"\x11_query_timeout_msB\x10\n" +
 	"\x0e_query_samplesB\x14\n" +
 	"\x12_query_concurrencyB\x0e\n" +
-	"\f_query_cache\"&\n" +
+	"\f_query_cacheB\x10\n" +
+	"\x0e_query_folding\"&\n" +
 	"\bNetworks\x12\x1a\n" +
 	"\bnetworks\x18\x01 \x03(\tR\bnetworks\"\"\n" +
 	"\n" +

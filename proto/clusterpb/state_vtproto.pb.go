@@ -3426,6 +3426,18 @@ func (m *Settings) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.QueryFolding != nil {
+		i--
+		if *m.QueryFolding {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x3
+		i--
+		dAtA[i] = 0xd0
+	}
 	if m.TrustedNetworks != nil {
 		size, err := m.TrustedNetworks.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -7036,6 +7048,9 @@ func (m *Settings) SizeVT() (n int) {
 	if m.TrustedNetworks != nil {
 		l = m.TrustedNetworks.SizeVT()
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.QueryFolding != nil {
+		n += 3
 	}
 	n += len(m.unknownFields)
 	return n
@@ -18066,6 +18081,27 @@ func (m *Settings) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 58:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field QueryFolding", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			b := bool(v != 0)
+			m.QueryFolding = &b
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

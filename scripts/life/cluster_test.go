@@ -192,6 +192,7 @@ func (c *cluster) newNode() *node {
 		BlockDuration: blockDuration, QuorumTimeout: 5 * time.Second, MaxRequestBytes: 32 << 20, MaxDecodedBytes: 128 << 20,
 		TenantHeader: "THANOS-TENANT", StoreTLS: server.StoreTLS{Mode: "off"}, Version: "life", Timing: c.timing,
 		Summaries:      prom.SummaryLimits{MinSegment: 15 * time.Minute}, // caches the summaries of even a few samples
+		FoldsAll:       true,
 		ChunkFileBytes: 128 << 10, ProcessLimits: c.limits,
 		Bucket: bucketIn(c.bucket()), WrapBucket: c.wrapBucket,
 	}}

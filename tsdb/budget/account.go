@@ -104,8 +104,8 @@ func (a *Account) CheckTotal(n int64) error {
 }
 
 // SetFallback declares whether the caller repeats the read with less memory if it does not fit. Such a
-// failure does not count as a refused read.
-func (a *Account) SetFallback(has bool) { a.hasFallback.Store(has) }
+// failure does not count as a refused read. It returns the former value.
+func (a *Account) SetFallback(has bool) (had bool) { return a.hasFallback.Swap(has) }
 
 // Borrow charges n bytes for an optional optimization, such as a read-ahead buffer, and reports
 // whether it succeeded. It succeeds only if no query is waiting and all reads together then use at

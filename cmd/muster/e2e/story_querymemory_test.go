@@ -66,7 +66,7 @@ func TestABroadQueryTakesNoMemoryFromWrites(t *testing.T) {
 	require.Less(t, peakMemory(t, n.PID()), int64(budget*3/2), "the program itself and what Go keeps included")
 }
 
-// Each of the panels needs most of the memory that one tenant's queries may use on a node.
+// Each of the panels needs most of the memory that one tenant's queries may use on a node. The negation prevents a fold.
 func TestTwentyPanelsOfThreeTenantsAreAnsweredBesideWrites(t *testing.T) {
 	t.Parallel()
 	const series, steps, panels = 2000, 1200, 20
@@ -84,7 +84,7 @@ func TestTwentyPanelsOfThreeTenantsAreAnsweredBesideWrites(t *testing.T) {
 	senders, stopped := sendThroughEach(ctx, f, now.UnixMilli())
 	moreRounds(t, senders, 3)
 
-	q := url.Values{"query": {"count(m)"}, "start": {fmt.Sprint(first.Unix())}, "end": {fmt.Sprint(now.Unix())}, "step": {"1"}}
+	q := url.Values{"query": {"count(-m)"}, "start": {fmt.Sprint(first.Unix())}, "end": {fmt.Sprint(now.Unix())}, "step": {"1"}}
 	var loading sync.WaitGroup
 	for i := range panels {
 		loading.Go(func() {

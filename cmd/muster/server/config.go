@@ -94,6 +94,7 @@ type Config struct {
 	RepairSettle     time.Duration // how long repair waits after the last missed sample before fetching; see repair.Config
 	EvictMoved       EvictMovedConfig
 	Summaries        prom.SummaryLimits
+	FoldsAll         bool // see prom.Config
 	Purge            PurgeConfig
 	Merges           tsdb.MergeSchedule
 	ChunkFileBytes   int64           // size of the chunk files of a block; see tsdb.Config
