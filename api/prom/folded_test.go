@@ -167,7 +167,8 @@ func TestWhichQueriesAreFolded(t *testing.T) {
 		for expr, want := range map[string]string{
 			"sum(rate(m[5m]))":      "folded",
 			"count(m)":              "folded",
-			"topk(3, m)":            "folded",
+			"bottomk(3, m)":         "folded",
+			"topk(12, m)":           "groups",
 			"sum(typed)":            "folded",
 			"sum by (i) (m)":        "groups",
 			"sum(mixed)":            "histograms",

@@ -17,7 +17,7 @@ type strategy struct {
 	awaitsSlow       bool          // whether it waits for slow members
 	refreshed        bool          // whether it has been repeated because slots or tenants moved
 	backoff          time.Duration // the last pause for a member without memory, or 0
-	withoutSummaries bool          // whether range functions read all samples
+	withoutSummaries bool          // whether range functions read all samples, unless a fold aggregates them
 	reduce           bool          // whether aggregations get reduced series; see reducer
 	pieceLimit       int           // the most steps of a range query that it evaluates at once, or 0 for all
 }
@@ -30,7 +30,7 @@ type outcome struct {
 	timeLeft     time.Duration // until the request's deadline; 0 if it has none
 	pieces       pieceLength   // as the attempt has left it
 
-	usedSummaries bool // whether summaries have taken memory
+	usedSummaries bool // whether summaries or other results of range functions have taken memory
 	canReduce     bool // whether reduced series would need less memory
 	stepMatters   bool // whether a larger step would have saved much of the memory
 }

@@ -57,10 +57,15 @@ func (v *Votes) record(ls labels.Labels, lead int) {
 	defer v.mu.Unlock()
 	if i := slices.IndexFunc(v.closest, func(s seriesLead) bool { return labels.Equal(s.labels, ls) }); i >= 0 {
 		v.closest[i].lead = min(v.closest[i].lead, lead)
-	} else if n := len(v.closest); n < maxTiedSeries || lead < v.closest[n-1].lead {
+	} else if n := len(v.closest); n < maxTiedSeries || compareLeads(seriesLead{ls, lead}, v.closest[n-1]) < 0 {
 		v.closest = append(v.closest[:min(n, maxTiedSeries-1)], seriesLead{ls.Copy(), lead})
 	}
-	slices.SortStableFunc(v.closest, func(a, b seriesLead) int { return cmp.Compare(a.lead, b.lead) })
+	slices.SortFunc(v.closest, compareLeads)
+}
+
+// compareLeads orders equal leads by their labels, so that the order of concurrent reads does not matter.
+func compareLeads(a, b seriesLead) int {
+	return cmp.Or(cmp.Compare(a.lead, b.lead), labels.Compare(a.labels, b.labels))
 }
 
 // Undecided names some series for which the result might contain a value whose write was refused,
