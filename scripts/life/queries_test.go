@@ -58,6 +58,11 @@ func (c *cluster) queryContinuously(random *rand.Rand) (stop func() queryCounts)
 			watched.refreshTotals(up[0])
 			lookupEnd := time.Now().Add(-time.Duration(lookups.Int64N(int64(maxLateness))))
 			tenants[lookups.IntN(len(tenants))].checkLookups(up[lookups.IntN(len(up))], lookupEnd.Add(-maxLateness), lookupEnd)
+			if time.Since(testkit.Epoch) < blockDuration { // The time before the start has only late samples, and no block yet.
+				for _, t := range tenants {
+					t.checkLookups(up[0], testkit.Epoch.Add(-maxLateness), testkit.Epoch.Add(-time.Second))
+				}
+			}
 			up = slices.DeleteFunc(up, func(n *node) bool { return !c.readsBucket(n) })
 			if len(up) > 0 {
 				end := time.Now().Add(-time.Duration(history.Int64N(int64(time.Since(testkit.Epoch)))))
