@@ -5,7 +5,6 @@ import (
 	"math"
 	"math/rand/v2"
 	"net/url"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -190,24 +189,23 @@ func TestWhichQueriesAreFolded(t *testing.T) {
 }
 
 func TestFoldsTakeOnlyIdleSlotsAndLeaveACoreToWrites(t *testing.T) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(4))
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newTestCluster(t, 1, 1)
 		key, m := b.AddTenant("a"), b.members[0]
 		m.api.cfg.IsWriting = m.DB.IsWriting
-		require.Equal(t, 3, m.api.idleCores())
+		require.Equal(t, 3, m.api.idleCores(4))
 		m.write(key, seriesM, sample{ms(0), 1})
-		require.Equal(t, 2, m.api.idleCores())
+		require.Equal(t, 2, m.api.idleCores(4))
 		time.Sleep(time.Second)
 		for range 3 {
 			leave, err := m.api.gate.Start(t.Context(), "b")
 			require.NoError(t, err)
 			defer leave()
 		}
-		require.Equal(t, 1, m.api.idleCores())
+		require.Equal(t, 1, m.api.idleCores(4))
 		settings := state.DefaultSettings()
 		settings.QueryConcurrency = new(int64(3))
 		b.Apply(&clusterpb.PutSettings{Settings: settings})
-		require.Zero(t, m.api.idleCores())
+		require.Zero(t, m.api.idleCores(4))
 	})
 }
