@@ -20,7 +20,8 @@ import (
 // queryBlock returns a querier for a finished block. If the block's data cannot be decoded, the
 // query fails and the owner is notified. The TSDB verifies checksums only when it reads the data.
 func (c *BlockCache) queryBlock(b *promtsdb.Block, mint, maxt int64, owner *tenant) (storage.ChunkQuerier, error) {
-	q, err := promtsdb.NewBlockChunkQuerier(checkedBlock{b, owner, &c.hashes}, mint, maxt)
+	checked := checkedBlock{b, owner, &c.hashes}
+	q, err := promtsdb.NewBlockChunkQuerier(checked, mint, maxt)
 	switch {
 	case err != nil:
 		return nil, err
@@ -29,13 +30,14 @@ func (c *BlockCache) queryBlock(b *promtsdb.Block, mint, maxt int64, owner *tena
 	case blockdir.Fetched.Is(b.Meta()):
 		q = vote.Copies{ChunkQuerier: q}
 	}
-	return plainQuerier{q, b}, nil
+	return plainQuerier{q, b, checked}, nil
 }
 
 // plainQuerier is the querier of a block without rulings, whose chunks may also be read directly.
 type plainQuerier struct {
 	storage.ChunkQuerier
-	block *promtsdb.Block
+	block  *promtsdb.Block
+	reader promtsdb.BlockReader // the block, with the querier's reports of damage
 }
 
 // plainBlock returns the block of a querier, or nil if it must be read through the querier.
@@ -200,7 +202,7 @@ func (e *engine) openBlock(b *promtsdb.Block, mint, maxt int64) (storage.ChunkQu
 	switch {
 	case owner == nil:
 		q, err := promtsdb.NewBlockChunkQuerier(b, mint, maxt)
-		return plainQuerier{q, b}, err
+		return plainQuerier{q, b, b}, err
 	case owner.isDamaged(b.Meta().ULID):
 		return storage.NoopChunkedQuerier(), nil
 	default:

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/oklog/ulid/v2"
@@ -196,6 +197,8 @@ type headQuerier struct {
 
 	mu    sync.Mutex // held while the head is being read
 	ended error      // error that further reads return once the querier is closed or canceled
+	// hasEnded is set before a compaction may go on. A reader that does not hold mu checks it after each read.
+	hasEnded atomic.Bool
 }
 
 var errClosedRead = errors.New("the querier is closed")
@@ -212,6 +215,7 @@ func (q *headQuerier) end(why error) error {
 		return nil
 	}
 	q.ended = why
+	q.hasEnded.Store(true)
 	return q.ChunkQuerier.Close()
 }
 

@@ -24,13 +24,14 @@ type inOrderPart struct {
 // open while the set is in use, because it keeps a compaction from dropping chunks that are not in
 // any of the query's blocks.
 type storedSet struct {
-	q       *headQuerier
-	head    *headReader
-	indexes []promtsdb.IndexReader // the in-order index, and the out-of-order index if needed
-	refs    index.Postings
-	ahead   readAhead
-	current *storedSeries
-	err     error
+	q          *headQuerier
+	mint, maxt int64
+	head       *headReader
+	indexes    []promtsdb.IndexReader // the in-order index, and the out-of-order index if needed
+	refs       index.Postings
+	ahead      readAhead
+	current    *storedSeries
+	err        error
 }
 
 // selectStored returns a series set that reads head chunks exactly as stored, or nil if the Select
@@ -59,7 +60,7 @@ func (q *headQuerier) selectStored(ctx context.Context, sorted bool, hints *stor
 	if err != nil {
 		return storage.ErrChunkSeriesSet(err)
 	}
-	s := &storedSet{q: q, head: reader, indexes: reader.indexes[:indexes], refs: refs}
+	s := &storedSet{q: q, mint: mint, maxt: maxt, head: reader, indexes: reader.indexes[:indexes], refs: refs}
 	if sorted {
 		s.refs = orderedIndex{reader.indexes[0], &q.reads.order, head.NumSeries(), progressSteps(ctx)}.SortedPostings(ctx, refs)
 		s.ahead = newReadAhead(ctx, s.refs, hints.Func != "series")
@@ -133,6 +134,15 @@ func (s *storedSet) appendChunks(all []chunks.Meta, ref storage.SeriesRef) ([]ch
 	return all, nil
 }
 
+// readChunks is like appendChunks, but tries again if a running compaction has just dropped chunks.
+func (s *storedSet) readChunks(buffer []chunks.Meta, ref storage.SeriesRef) ([]chunks.Meta, error) {
+	all, err := s.appendChunks(buffer[:0], ref)
+	if errors.Is(err, storage.ErrNotFound) {
+		return s.appendChunks(nil, ref)
+	}
+	return all, err
+}
+
 // storedSeries is a series of a storedSet.
 type storedSeries struct {
 	set     *storedSet
@@ -154,12 +164,7 @@ func (s *storedSeries) Iterator(reuse chunks.Iterator) chunks.Iterator {
 		it.all = append(it.all, s.chunks...)
 		return it
 	}
-	ended := s.set.q.read(func() {
-		it.all, it.err = s.set.appendChunks(it.all, s.ref)
-		if errors.Is(it.err, storage.ErrNotFound) { // retry once, because a running compaction has just dropped chunks
-			it.all, it.err = s.set.appendChunks(nil, s.ref)
-		}
-	})
+	ended := s.set.q.read(func() { it.all, it.err = s.set.readChunks(it.all, s.ref) })
 	if ended != nil {
 		it.err = ended
 	}

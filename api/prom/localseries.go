@@ -19,7 +19,7 @@ import (
 // localSeries holds the result of a select on this node's own stores. The chunks point into the
 // storage's memory or the query's spill file, and are valid until the querier is closed.
 type localSeries struct {
-	parts          [][]dedup.Series // all series in label order, split into slices of at most maxPart
+	parts          [][]dedup.Series // all series in label order
 	series, chunks int              // total number of series and chunks
 }
 
@@ -38,16 +38,22 @@ const (
 // readOwn reads this node's series. If the read fails, the series read so far are still used, as
 // for any other member.
 func (q *querier) readOwn(ctx context.Context, tracked *tenantRead, req *peerpb.SelectRequest) *localSeries {
-	own, node := &localSeries{}, q.api.cfg.Self
+	own := &localSeries{}
 	stores, err := own.read(ctx, q, req)
+	q.ownReadEnded(ctx, tracked, stores, err)
+	return own
+}
+
+// ownReadEnded records the outcome of a read of this node's stores.
+func (q *querier) ownReadEnded(ctx context.Context, tracked *tenantRead, stores []*peerpb.StoreAnswer, err error) {
+	node := q.api.cfg.Self
 	switch {
 	case q.Failure() != nil: // the query exceeded a limit, so do not count this node as failed
 	case err != nil:
-		q.memberFailed(ctx, node, budget.StatusError(ctx, "read tenant "+req.Tenant, err))
+		q.memberFailed(ctx, node, budget.StatusError(ctx, "read tenant "+tracked.tenant, err))
 	default:
 		q.memberResponded(tracked, node, &peerpb.Provenance{Stores: stores, Revision: q.api.cfg.State().Revision()})
 	}
-	return own
 }
 
 // read runs the select on the local stores, and returns the status of each store that it read.
@@ -91,8 +97,9 @@ func (s *localSeries) keep(ctx context.Context, q *query, req *peerpb.SelectRequ
 		read = read[:0]
 		if !req.SkipChunks {
 			for it = series.Iterator(it); it.Next(); {
-				m := it.At()
-				read = append(read, dedup.Chunk{MinTime: m.MinTime, MaxTime: m.MaxTime, Encoding: m.Chunk.Encoding(), Mapped: tsdb.IsMapped(m) && !q.scope.addsTenantLabel(), Data: m.Chunk.Bytes()})
+				c := tsdb.ChunkOf(it.At())
+				c.Mapped = c.Mapped && !q.scope.addsTenantLabel()
+				read = append(read, c)
 			}
 			if err := it.Err(); err != nil {
 				return err
@@ -113,6 +120,19 @@ func (s *localSeries) keep(ctx context.Context, q *query, req *peerpb.SelectRequ
 		}
 	}
 	return cmp.Or(set.Err(), q.charge(uncharged))
+}
+
+// localSeriesOf wraps series in label order, whose memory is reserved.
+func localSeriesOf(all []dedup.Series) *localSeries {
+	s := &localSeries{series: len(all)}
+	if len(all) > 0 {
+		s.parts = [][]dedup.Series{all}
+	}
+	var unpacked []dedup.Chunk
+	for i := range all {
+		s.chunks += len(dedup.Unpack(all[i].Chunks, &unpacked))
+	}
+	return s
 }
 
 func (s *localSeries) add(r dedup.Series) {

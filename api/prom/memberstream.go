@@ -24,21 +24,34 @@ const readAhead = 2
 // startStream sends a select to a node and receives the response in a goroutine. querier.Close
 // waits for that goroutine.
 func (q *query) startStream(ctx context.Context, node string, tracked *tenantRead, req *peerpb.SelectRequest) *memberStream {
-	f := &memberStream{query: q, full: make(chan *read.Batch, readAhead), free: make(chan *read.Batch, readAhead+1)}
-	q.running.Go(func() {
-		defer close(f.full)
-		if from, err := f.receive(ctx, node, req); err != nil {
+	call := func(handle func(*read.EncodedResponse) error) error {
+		return q.api.members.SelectSeries(ctx, node, req, handle)
+	}
+	return q.startCall(ctx, req, call, func(from *peerpb.Provenance, err error) {
+		if err != nil {
 			q.memberFailed(ctx, node, err)
 		} else {
 			q.memberResponded(tracked, node, from)
 		}
 	})
+}
+
+// A memberCall passes each response of a member's select to handle.
+type memberCall func(handle func(*read.EncodedResponse) error) error
+
+// startCall is like startStream for any call. It reports the outcome before the stream ends.
+func (q *query) startCall(ctx context.Context, req *peerpb.SelectRequest, call memberCall, ended func(*peerpb.Provenance, error)) *memberStream {
+	f := &memberStream{query: q, full: make(chan *read.Batch, readAhead), free: make(chan *read.Batch, readAhead+1)}
+	q.running.Go(func() {
+		defer close(f.full)
+		ended(f.receive(ctx, req, call))
+	})
 	return f
 }
 
-func (f *memberStream) receive(ctx context.Context, node string, req *peerpb.SelectRequest) (*peerpb.Provenance, error) {
+func (f *memberStream) receive(ctx context.Context, req *peerpb.SelectRequest, call memberCall) (*peerpb.Provenance, error) {
 	d, b := read.Decoder{Period: dedup.Period{MinTime: req.MinTime, MaxTime: req.MaxTime}}, &read.Batch{}
-	err := f.query.api.members.SelectSeries(ctx, node, req, func(resp *read.EncodedResponse) error {
+	err := call(func(resp *read.EncodedResponse) error {
 		b.Encoded = *resp
 		size, err := d.Decode(b)
 		if err != nil {

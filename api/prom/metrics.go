@@ -13,8 +13,8 @@ type metrics struct {
 
 	cacheHits, cacheMisses prometheus.Counter
 
-	folds         prometheus.Counter
-	foldFallbacks *prometheus.CounterVec
+	folds, memberFolds prometheus.Counter
+	foldFallbacks      *prometheus.CounterVec
 }
 
 func newMetrics(a *API, reg prometheus.Registerer) *metrics {
@@ -44,9 +44,13 @@ func newMetrics(a *API, reg prometheus.Registerer) *metrics {
 			Name: "muster_query_folds_total",
 			Help: "Selectors that were evaluated in one pass with their range function or aggregation.",
 		}),
+		memberFolds: auto.NewCounter(prometheus.CounterOpts{
+			Name: "muster_query_member_folds_total",
+			Help: "Folds whose series were divided among the members.",
+		}),
 		foldFallbacks: auto.NewCounterVec(prometheus.CounterOpts{
 			Name: "muster_query_fold_fallbacks_total",
-			Help: "Selectors that a fold has left to the PromQL engine, by reason: groups, histograms, labels, values, memory or error.",
+			Help: "Folds that were left to the PromQL engine, by reason: groups, histograms, labels, values, memory or error. With the reason members, the querying node took over.",
 		}, []string{"reason"}),
 		pieces: auto.NewCounter(prometheus.CounterOpts{
 			Name: "muster_query_pieces_total",

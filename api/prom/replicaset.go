@@ -10,6 +10,8 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/annotations"
 
+	"github.com/muster-metrics/muster/cluster/read"
+	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/dedup"
 )
@@ -51,6 +53,20 @@ type replicaSet struct {
 	merged, unpacked []dedup.Chunk // scratch space for the chunks of the series being merged
 	replicas         dedup.Slab[dedup.Series]
 	kept             dedup.ChunkStore
+}
+
+func (q *query) newReplicaSet(ctx context.Context, tracked *tenantRead) *replicaSet {
+	return &replicaSet{ctx: ctx, read: tracked, query: q, kept: dedup.ChunkStore{Account: q.account}}
+}
+
+// addOwn adds this node's series, and returns their fingerprints for a number of other members, or nil.
+func (s *replicaSet) addOwn(own *localSeries, req *peerpb.SelectRequest, others int) (known read.FingerprintSet) {
+	if s.query.votes.Mode != dedup.CountVotes {
+		known = own.fingerprints(req, others, s.query.account)
+		s.borrowed = int64(len(known) * (1 + others))
+	}
+	s.active = append(s.active, cursor{from: own, kept: true})
+	return known
 }
 
 // Next advances to the next series. Series beyond the limit are read and discarded, because each

@@ -6,7 +6,6 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
-	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/muster-metrics/muster/api/prom/resultcache"
 	"github.com/muster-metrics/muster/api/prom/summary"
@@ -146,7 +145,6 @@ type summarySources struct {
 	reused   []bool
 	row      int
 	selected [][]*dedup.Series
-	iterator chunkenc.Iterator
 }
 
 func (s *summarySources) hasRow() bool { return s.cached != nil && s.row < s.cached.Len() }
@@ -176,8 +174,7 @@ func (s *summarySources) take(ls labels.Labels, into *summary.Series) (exists, i
 			continue
 		}
 		s.selected[i] = list[1:]
-		s.iterator = list[0].Iterator(s.iterator)
-		if !into.Fold(s.iterator) {
+		if !into.Fold(list[0]) {
 			return true, false
 		}
 		exists = true

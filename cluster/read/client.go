@@ -123,18 +123,24 @@ func (m *Client) FetchMetadata(ctx context.Context, node string, req *peerpb.Met
 	return out, err
 }
 
-// sendingTime returns how long the chunk fingerprints in a select request take to transfer over a
+// sendingTime returns how long the chunk fingerprints and the verdicts in a request take to transfer over a
 // slow link. A member responds only after it has received the entire request.
 func sendingTime(req any) time.Duration {
 	const bytesPerSecond = 1 << 20
 	selection, _ := req.(*peerpb.SelectRequest)
-	return time.Duration(len(selection.GetKnown())) * time.Second / bytesPerSecond
+	fold, _ := req.(*peerpb.FoldRequest)
+	return time.Duration(len(selection.GetKnown())+len(fold.GetKnown())+len(fold.GetVerdicts())) * time.Second / bytesPerSecond
 }
 
 // call sends a request to a node and calls handle for each response, in order. A EncodedResponse is
 // reused for the next message, so handle may swap in another buffer. The call is canceled if the
 // node sends nothing for too long.
 func call[T any](ctx context.Context, m *Client, node, method string, req any, handle func(*T) error) error {
+	return converse(ctx, m, node, method, req, func(resp *T) (any, error) { return nil, handle(resp) })
+}
+
+// converse is like call, but sends the further request that handle returns, unless that is nil.
+func converse[T any](ctx context.Context, m *Client, node, method string, req any, handle func(*T) (reply any, _ error)) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	timer := time.AfterFunc(m.TimeoutFor(node)+sendingTime(req), func() { cancel(errMemberTimeout) })
@@ -155,7 +161,7 @@ func call[T any](ctx context.Context, m *Client, node, method string, req any, h
 // client would not expose the header before the response. It returns true if the header arrived, which
 // shows that the member is alive. Members send the header as soon as they have received the request.
 // The timeout is paused while the handle callback runs.
-func receive[T any](ctx context.Context, m *Client, node, method string, req any, timer *time.Timer, handle func(*T) error) (alive bool, err error) {
+func receive[T any](ctx context.Context, m *Client, node, method string, req any, timer *time.Timer, handle func(*T) (reply any, _ error)) (alive bool, err error) {
 	if err := ctx.Err(); err != nil {
 		return false, err
 	}
@@ -163,11 +169,12 @@ func receive[T any](ctx context.Context, m *Client, node, method string, req any
 	if err != nil {
 		return false, err
 	}
-	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, method, callOptions...)
+	kind := grpc.StreamDesc{ServerStreams: true, ClientStreams: method == peerpb.Read_Fold_FullMethodName}
+	stream, err := conn.NewStream(ctx, &kind, method, callOptions...)
 	if err != nil {
 		return false, err
 	}
-	if err := errors.Join(stream.SendMsg(req), stream.CloseSend()); err != nil {
+	if err := stream.SendMsg(req); err != nil && !errors.Is(err, io.EOF) { // after EOF, RecvMsg returns the cause
 		return false, err
 	}
 	if head, _ := stream.Header(); head != nil { // ignore the error here, because RecvMsg returns it too
@@ -181,10 +188,16 @@ func receive[T any](ctx context.Context, m *Client, node, method string, req any
 			return alive, err
 		}
 		timer.Stop()
-		if err := handle(resp); err != nil {
+		reply, err := handle(resp)
+		if err != nil {
 			return alive, err
 		}
-		timer.Reset(m.Timeout)
+		timer.Reset(m.Timeout + sendingTime(reply))
+		if reply != nil {
+			if err := stream.SendMsg(reply); err != nil && !errors.Is(err, io.EOF) {
+				return alive, err
+			}
+		}
 		if _, reused := any(resp).(*EncodedResponse); !reused {
 			resp = new(T)
 		}

@@ -67,17 +67,20 @@ func (r *RemoteSeries) receive() {
 // At implements storage.ChunkSeriesSet. It copies the labels, because a TSDB may retain them.
 func (r *RemoteSeries) At() storage.ChunkSeries {
 	s := r.buffered[0]
-	return &storage.ChunkSeriesEntry{Lset: s.Lset.Copy(), ChunkIteratorFn: func(chunks.Iterator) chunks.Iterator {
-		metas := make([]chunks.Meta, len(s.Chunks))
-		for i, c := range s.Chunks {
-			data, err := chunkenc.FromData(c.Encoding, c.Data)
-			if err != nil { // unreachable: the decoder rejects unknown encodings
-				return storage.NewListChunkSeriesIterator()
-			}
-			metas[i] = chunks.Meta{MinTime: c.MinTime, MaxTime: c.MaxTime, Chunk: data}
+	return &storage.ChunkSeriesEntry{Lset: s.Lset.Copy(), ChunkIteratorFn: func(chunks.Iterator) chunks.Iterator { return iterateChunks(s.Chunks) }}
+}
+
+// iterateChunks returns an iterator over chunks that a TSDB has returned, or that a Decoder has accepted.
+func iterateChunks(all []dedup.Chunk) chunks.Iterator {
+	metas := make([]chunks.Meta, len(all))
+	for i, c := range all {
+		data, err := chunkenc.FromData(c.Encoding, c.Data)
+		if err != nil { // unreachable: both reject unknown encodings
+			return storage.NewListChunkSeriesIterator()
 		}
-		return storage.NewListChunkSeriesIterator(metas...)
-	}}
+		metas[i] = chunks.Meta{MinTime: c.MinTime, MaxTime: c.MaxTime, Chunk: data}
+	}
+	return storage.NewListChunkSeriesIterator(metas...)
 }
 
 // Stores returns the stores that the series came from, with the time ranges in which they may have

@@ -19,8 +19,8 @@ const (
 	SourceLabels Feature = 11
 	// MigratedCustody lets a node remove the blocks in adopted/ that its tenants have. An older node would miss them after a rollback.
 	MigratedCustody Feature = 11
-	// featureFoldingSetting enables the setting query_folding.
-	featureFoldingSetting Feature = 11
+	// Folding enables the setting query_folding, and folds on the members.
+	Folding Feature = 11
 	// featureUnhashedTexts leaves events and the texts of refusals out of State.Hash.
 	featureUnhashedTexts Feature = 11
 )
@@ -83,7 +83,7 @@ func requirementOf(cmd *clusterpb.Command) (f Feature, field string) {
 	case s.GetTrustedNetworks() != nil:
 		return SafeDefaults, "trusted_networks"
 	case s != nil && s.QueryFolding != nil:
-		return featureFoldingSetting, "query_folding"
+		return Folding, "query_folding"
 	}
 	return 0, ""
 }

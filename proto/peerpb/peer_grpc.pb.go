@@ -131,6 +131,7 @@ const (
 	Read_Exemplars_FullMethodName   = "/muster.peer.v1.Read/Exemplars"
 	Read_Metadata_FullMethodName    = "/muster.peer.v1.Read/Metadata"
 	Read_Stamps_FullMethodName      = "/muster.peer.v1.Read/Stamps"
+	Read_Fold_FullMethodName        = "/muster.peer.v1.Read/Fold"
 )
 
 // ReadClient is the client API for Read service.
@@ -147,6 +148,9 @@ type ReadClient interface {
 	Metadata(ctx context.Context, in *MetadataRequest, opts ...grpc.CallOption) (*MetadataResponse, error)
 	// Stamps describes what a Select would read, to validate cached results.
 	Stamps(ctx context.Context, in *StampsRequest, opts ...grpc.CallOption) (*StampsResponse, error)
+	// Fold evaluates a selector with its function and aggregation, in two rounds (see cluster/read/share.go). It needs
+	// cluster version 11. ABORTED means that the caller must select instead.
+	Fold(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[FoldRequest, FoldResponse], error)
 }
 
 type readClient struct {
@@ -235,6 +239,19 @@ func (c *readClient) Stamps(ctx context.Context, in *StampsRequest, opts ...grpc
 	return out, nil
 }
 
+func (c *readClient) Fold(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[FoldRequest, FoldResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Read_ServiceDesc.Streams[2], Read_Fold_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[FoldRequest, FoldResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Read_FoldClient = grpc.BidiStreamingClient[FoldRequest, FoldResponse]
+
 // ReadServer is the server API for Read service.
 // All implementations must embed UnimplementedReadServer
 // for forward compatibility.
@@ -249,6 +266,9 @@ type ReadServer interface {
 	Metadata(context.Context, *MetadataRequest) (*MetadataResponse, error)
 	// Stamps describes what a Select would read, to validate cached results.
 	Stamps(context.Context, *StampsRequest) (*StampsResponse, error)
+	// Fold evaluates a selector with its function and aggregation, in two rounds (see cluster/read/share.go). It needs
+	// cluster version 11. ABORTED means that the caller must select instead.
+	Fold(grpc.BidiStreamingServer[FoldRequest, FoldResponse]) error
 	mustEmbedUnimplementedReadServer()
 }
 
@@ -276,6 +296,9 @@ func (UnimplementedReadServer) Metadata(context.Context, *MetadataRequest) (*Met
 }
 func (UnimplementedReadServer) Stamps(context.Context, *StampsRequest) (*StampsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Stamps not implemented")
+}
+func (UnimplementedReadServer) Fold(grpc.BidiStreamingServer[FoldRequest, FoldResponse]) error {
+	return status.Error(codes.Unimplemented, "method Fold not implemented")
 }
 func (UnimplementedReadServer) mustEmbedUnimplementedReadServer() {}
 func (UnimplementedReadServer) testEmbeddedByValue()              {}
@@ -392,6 +415,13 @@ func _Read_Stamps_Handler(srv interface{}, ctx context.Context, dec func(interfa
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Read_Fold_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(ReadServer).Fold(&grpc.GenericServerStream[FoldRequest, FoldResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Read_FoldServer = grpc.BidiStreamingServer[FoldRequest, FoldResponse]
+
 // Read_ServiceDesc is the grpc.ServiceDesc for Read service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -426,6 +456,12 @@ var Read_ServiceDesc = grpc.ServiceDesc{
 			StreamName:    "Exemplars",
 			Handler:       _Read_Exemplars_Handler,
 			ServerStreams: true,
+		},
+		{
+			StreamName:    "Fold",
+			Handler:       _Read_Fold_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
 		},
 	},
 	Metadata: "peerpb/peer.proto",

@@ -26,6 +26,11 @@ func (a *Account) Querier(q storage.ChunkQuerier) storage.ChunkQuerier {
 	return &chargedQuerier{ChunkQuerier: q, account: a}
 }
 
+// ChargeLookup charges an index lookup in q, as Querier does.
+func (a *Account) ChargeLookup(ctx context.Context, q storage.ChunkQuerier, ms []*labels.Matcher) error {
+	return (&chargedQuerier{ChunkQuerier: q, account: a}).charge(ctx, ms)
+}
+
 type chargedQuerier struct {
 	storage.ChunkQuerier
 	account *Account

@@ -20,6 +20,14 @@ func (s Set) Querier(q storage.ChunkQuerier, mint, maxt int64) storage.ChunkQuer
 	return querier{q, s, mint, maxt}
 }
 
+// Bypass returns the querier that q wraps if no deletion applies to the matchers, and otherwise q.
+func Bypass(q storage.ChunkQuerier, ms []*labels.Matcher) storage.ChunkQuerier {
+	if hiding, ok := q.(querier); ok && len(hiding.deleted.For(ms)) == 0 {
+		return hiding.ChunkQuerier
+	}
+	return q
+}
+
 type querier struct {
 	storage.ChunkQuerier
 	deleted    Set

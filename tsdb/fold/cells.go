@@ -4,65 +4,119 @@ import (
 	"math"
 
 	"github.com/prometheus/prometheus/promql/parser"
-	"github.com/prometheus/prometheus/util/kahansum"
 )
 
 // A cell is the state of a group at one step.
 type cell struct {
-	count, value float64
-	rest         float64 // the compensation of a sum
+	count float64
+	value float64 // the sum, or the signed maximum
+	// A sum has the sum of its rounding errors, the sum of the absolute values, and the smallest of these other than 0.
+	// A maximum counts the positive zeros in rest, and the negative zeros in size.
+	rest, size, least float64
 }
 
-const cellBytes = 24
+const cellBytes = 40
 
-// addTo adds a series' values to the cells of its group, as the engine does.
-func addTo(cells []cell, op parser.ItemType, values []stepValue) {
-	for _, v := range values {
-		c := &cells[v.step]
-		c.count++
-		switch {
-		case c.count == 1:
-			c.value = v.value
-		case op == parser.SUM || op == parser.AVG:
-			c.value, c.rest = kahansum.Inc(v.value, c.value, c.rest)
-		case math.IsNaN(c.value), op == parser.MAX && c.value < v.value, op == parser.MIN && c.value > v.value:
-			c.value = v.value
-		}
+const (
+	roundoff = 0x1p-53 // the largest relative error of one addition
+	// maxAddend keeps sums from overflowing in only some orders.
+	maxAddend = 1e290
+)
+
+// ProvenSum returns the engine's compensated sum of n finite values, given one that has added them in another order or
+// grouping. Each of the two keeps the exact errors of its additions, but may round while it adds up these errors. size is
+// the sum of the absolute values, and least is the smallest of them other than 0.
+func ProvenSum(n, sum, rest, size, least float64) (_ float64, isProven bool) {
+	// All errors are multiples of the last bit of the smallest value. While their sum is below that value, it is exact,
+	// and both results are the correctly rounded sum.
+	if 8*n*roundoff*size <= least {
+		return sum + rest, true
 	}
+	// Otherwise the two sums differ by less than the margin before their last rounding. See Ogita, Rump and Oishi,
+	// "Accurate Sum and Dot Product", on the algorithm Sum2.
+	margin := 16 * (n * roundoff) * (n * roundoff) * size
+	return sum + rest, sum+(rest-margin) == sum+(rest+margin)
 }
 
-// result returns the engine's value for a cell that is not empty. It reports false for an average that the engine
-// computes in another way after an overflow, and for the average -0, which would not pass through the engine.
-func (c cell) result(op parser.ItemType) (float64, bool) {
-	switch op {
-	case parser.SUM:
-		return c.value + c.rest, true
-	case parser.AVG:
-		mean := c.value/c.count + c.rest/c.count
-		return mean, !math.IsInf(c.value, 0) && !math.IsNaN(c.value) && (mean != 0 || !math.Signbit(mean))
-	case parser.MIN, parser.MAX:
-		return c.value, true
-	default:
-		return c.count, true
-	}
-}
-
-// keepCandidates returns the values that may enter the engine's heap for topk, or for bottomk if sign is -1. The
-// engine ignores all others, so it chooses and orders equal values as if it had seen them. For each step, best has the k
-// greatest signed values so far in ascending order, and -Inf for NaN or an empty place.
-func keepCandidates(best []float64, k int, sign float64, values []stepValue) []stepValue {
-	kept := values[:0]
-	for _, v := range values {
-		top, signed := best[v.step*k:(v.step+1)*k], sign*v.value
-		if signed > top[0] || math.IsInf(top[0], -1) {
-			kept = append(kept, v)
-		}
-		for i := 0; i < k && signed > top[i]; i++ {
-			if i > 0 {
-				top[i-1] = top[i]
+// addValues adds the values of a series to the cells of its group.
+func (p *Plan) addValues(cells []cell, values []stepValue) error {
+	switch p.Aggregation {
+	case parser.SUM, parser.AVG:
+		for _, v := range values {
+			size := math.Abs(v.value)
+			if size > maxAddend && !math.IsInf(size, 1) {
+				return ErrValues
 			}
-			top[i] = signed
+			c := &cells[v.step]
+			c.count++
+			c.addToSum(v.value, size, size)
+		}
+	case parser.MIN, parser.MAX:
+		for _, v := range values {
+			c := &cells[v.step]
+			c.addToMaximum(p.signed(v.value))
+			c.count++
+			if v.value == 0 && math.Signbit(v.value) {
+				c.size++
+			} else if v.value == 0 {
+				c.rest++
+			}
+		}
+	default:
+		for _, v := range values {
+			cells[v.step].count++
 		}
 	}
-	return kept
+	return nil
+}
+
+// addCell adds a cell of other series of the same group, which is not empty.
+func (p *Plan) addCell(c *cell, other cell) {
+	if p.Aggregation == parser.MIN || p.Aggregation == parser.MAX {
+		c.addToMaximum(other.value)
+		c.size += other.size
+	} else {
+		c.addToSum(other.value, other.size, other.least)
+	}
+	c.count += other.count
+	c.rest += other.rest
+}
+
+// addToSum finds the exact error without a branch, by Knuth's TwoSum.
+func (c *cell) addToSum(v, size, least float64) {
+	sum := c.value + v
+	added := sum - c.value
+	c.rest += (c.value - (sum - added)) + (v - added)
+	c.value = sum
+	c.size += size
+	if (least < c.least || c.least == 0) && least != 0 {
+		c.least = least
+	}
+}
+
+func (c *cell) addToMaximum(v float64) {
+	if c.value < v || c.count == 0 || math.IsNaN(c.value) {
+		c.value = v
+	}
+}
+
+// result returns the value of a cell that is not empty, and whether it is the same for each order of the series.
+func (p *Plan) result(c cell) (_ float64, isProven bool) {
+	switch {
+	case p.Aggregation == parser.MIN, p.Aggregation == parser.MAX:
+		return p.signed(c.value), c.value != 0 || c.rest == 0 || c.size == 0 // the engine keeps the first of 0 and -0
+	case p.Aggregation == parser.COUNT, p.Aggregation == parser.GROUP:
+		return c.count, true
+	case math.IsNaN(c.value), math.IsInf(c.value, 0):
+		return c.value, true
+	}
+	sum, isProven := ProvenSum(c.count, c.value, c.rest, c.size, c.least)
+	if p.Aggregation == parser.SUM {
+		return sum, isProven
+	}
+	// The engine divides the sum and its errors separately, which changes more than the last bits if the two cancel out.
+	// It also keeps the sign of an average that underflows to 0.
+	mean := sum / c.count
+	isClose := 64*c.count*roundoff*c.size <= math.Abs(sum) && (mean != 0 || sum == 0)
+	return mean, isProven && isClose
 }

@@ -5,70 +5,77 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+
+	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
-// Helpers limits the goroutines that all folds of a node start beside their callers.
+// Helpers limits the goroutines that all folds of a node start beside their callers. Nil starts none.
 type Helpers struct {
 	// Idle returns how many helpers may run now. A helper that exceeds it stops after its task.
 	Idle    func() int
 	running atomic.Int64
 }
 
-// A worker runs the tasks of one goroutine.
-type worker interface {
-	// prepare runs concurrently with other workers.
-	prepare(ctx context.Context, task int) error
-	// commit completes the prepared task, after all earlier tasks.
-	commit() error
+// A Task does the work for the indexes in [from, to).
+type Task func(ctx context.Context, from, to int) error
+
+// start reports whether another helper may run, and counts it.
+func (h *Helpers) start() bool {
+	if h == nil {
+		return false
+	}
+	if h.running.Add(1) <= int64(h.Idle()) {
+		return true
+	}
+	h.running.Add(-1)
+	return false
 }
 
-// A taskQueue hands out tasks, and orders their commits.
-type taskQueue struct {
-	mu          sync.Mutex
-	next, tasks int
-	last        chan struct{} // closed when the last task that was handed out has ended
-	fail        context.CancelCauseFunc
-}
-
-// runInOrder runs tasks in the caller's goroutine and in idle helpers, and returns the first error.
-func (h *Helpers) runInOrder(ctx context.Context, tasks int, newWorker func() worker) error {
+// Run splits n indexes into tasks of the given size, runs them in the caller's goroutine and in idle helpers, and returns
+// the first error. Only the caller's goroutine calls newWorker, once for each goroutine, and reports progress.
+func (h *Helpers) Run(ctx context.Context, n, size int, newWorker func() Task) error {
+	if n == 0 {
+		return nil
+	}
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	q := &taskQueue{tasks: tasks, last: make(chan struct{}), fail: fail}
-	close(q.last)
+	q := &taskQueue{n: n, size: size, fail: fail}
 	var helpers sync.WaitGroup
-	for range tasks - 1 {
-		if h.running.Add(1) > int64(h.Idle()) {
-			h.running.Add(-1)
-			break
+	var running atomic.Int64
+	own := newWorker()
+	for more := true; more; {
+		for q.left() > int(running.Load()+1)*size && ctx.Err() == nil && h.start() {
+			worker := newWorker()
+			running.Add(1)
+			helpers.Go(func() {
+				defer h.running.Add(-1)
+				defer running.Add(-1)
+				for more := true; more; {
+					more = q.runNext(ctx, worker) && h.running.Load() <= int64(h.Idle())
+				}
+			})
 		}
-		helpers.Go(func() {
-			defer h.running.Add(-1)
-			q.work(ctx, newWorker(), func() bool { return h.running.Load() <= int64(h.Idle()) })
-		})
+		more = q.runNext(ctx, own)
+		pace.Progress(ctx)
 	}
-	q.work(ctx, newWorker(), func() bool { return true })
 	helpers.Wait()
 	return context.Cause(ctx)
 }
 
-// work runs tasks while some are left and mayContinue returns true.
-func (q *taskQueue) work(ctx context.Context, w worker, mayContinue func() bool) {
-	for more := true; more; {
-		more = ctx.Err() == nil && mayContinue() && q.runNext(ctx, w)
-	}
+// A taskQueue hands out tasks.
+type taskQueue struct {
+	n, size int
+	next    atomic.Int64
+	fail    context.CancelCauseFunc
 }
 
-// runNext runs one task, and reports false if none is left.
-func (q *taskQueue) runNext(ctx context.Context, w worker) bool {
-	done := make(chan struct{})
-	defer close(done)
-	q.mu.Lock()
-	task, earlier := q.next, q.last
-	q.next++
-	q.last = done
-	q.mu.Unlock()
-	if task >= q.tasks {
+// left returns the number of indexes that no goroutine has taken.
+func (q *taskQueue) left() int { return q.n - int(q.next.Load()) }
+
+// runNext runs one task, and reports whether it has succeeded.
+func (q *taskQueue) runNext(ctx context.Context, task Task) bool {
+	from := int(q.next.Add(int64(q.size))) - q.size
+	if from >= q.n || ctx.Err() != nil {
 		return false
 	}
 	defer func() {
@@ -76,16 +83,9 @@ func (q *taskQueue) runNext(ctx context.Context, w worker) bool {
 			q.fail(fmt.Errorf("fold series: %v", p))
 		}
 	}()
-	err := w.prepare(ctx, task)
-	if err == nil {
-		<-earlier
-		err = ctx.Err()
-	}
-	if err == nil {
-		err = w.commit()
-	}
+	err := task(ctx, from, min(from+q.size, q.n))
 	if err != nil {
 		q.fail(err)
 	}
-	return true
+	return err == nil
 }

@@ -1,8 +1,9 @@
-// Package fold evaluates a selector, a range function and an aggregation in one pass over the series, on several cores.
+// Package fold evaluates a selector, a range function and an aggregation in one pass over the series, in any order and on
+// any number of cores and nodes. A fold needs memory for groups × steps, where the engine needs it for series × steps.
 //
-// Goroutines decode the series and compute their values at all steps. They add those values to the groups in the order
-// of the series, with the operations of Prometheus' engine. The results therefore equal the engine's in every bit, on
-// any number of cores. A fold needs memory for groups × steps, where the engine needs it for series × steps.
+// The results equal those of Prometheus' engine in every bit, with two exceptions that depend on the order of the series
+// in the engine too: an average is the engine's sum divided by the count, and topk and bottomk prefer the first of
+// equal values.
 package fold
 
 import (
@@ -12,12 +13,14 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
+
+	"github.com/muster-metrics/muster/tsdb/dedup"
 )
 
 // The reasons why the engine must evaluate a selector's samples.
 var (
 	ErrHistograms = errors.New("a series has histograms")
-	ErrValues     = errors.New("a value causes a note, an overflow or an underflow")
+	ErrValues     = errors.New("a value causes a note, or a result depends on the order of the series")
 	ErrLabels     = errors.New("series may collide once the function has dropped their type and unit")
 )
 
@@ -29,9 +32,14 @@ func IsFunction(name string) bool {
 	}, name)
 }
 
-// IsAggregation reports whether a Plan may name an aggregation.
-func IsAggregation(op parser.ItemType) bool {
-	return slices.Contains([]parser.ItemType{parser.SUM, parser.AVG, parser.COUNT, parser.GROUP, parser.MIN, parser.MAX, parser.TOPK, parser.BOTTOMK}, op)
+// AggregationNamed returns the aggregation with a name in PromQL, or 0 if a Plan may not name it.
+func AggregationNamed(name string) parser.ItemType {
+	for _, op := range []parser.ItemType{parser.SUM, parser.AVG, parser.COUNT, parser.GROUP, parser.MIN, parser.MAX, parser.TOPK, parser.BOTTOMK} {
+		if op.String() == name {
+			return op
+		}
+	}
+	return 0
 }
 
 // A Plan describes Aggregation by (Grouping) (K, Function(selector[Length])). It may lack either the function or the
@@ -67,12 +75,39 @@ func (p *Plan) covered(t int64) (from, to int64) {
 	return to - p.Length + 1, to
 }
 
-// groupKey returns the engine's key of a series' group. It uses the buffer as scratch space.
-func (p *Plan) groupKey(ls labels.Labels, buffer *[]byte) (key uint64) {
+// Samples estimates how many samples of one series the windows cover.
+func (p *Plan) Samples() int64 {
+	const scrapeMs = 30_000
+	return (p.Length + int64(p.Steps-1)*min(p.Interval, p.Length)) / scrapeMs
+}
+
+// GroupKey returns the engine's key of a series' group. It uses the buffer as scratch space.
+func (p *Plan) GroupKey(ls labels.Labels, buffer *[]byte) (key uint64) {
 	if p.Without {
 		key, *buffer = ls.HashWithoutLabels(*buffer, p.Grouping...)
 	} else if len(p.Grouping) > 0 {
 		key, *buffer = ls.HashForLabels(*buffer, p.Grouping...)
 	}
 	return key
+}
+
+// Shrinks reports whether the series have at most half as many groups.
+func (p *Plan) Shrinks(all []*dedup.Series) bool {
+	keys := map[uint64]struct{}{}
+	var buffer []byte
+	for i := 0; 2*len(keys) <= len(all); i++ {
+		if 2*(len(keys)+len(all)-i) <= len(all) { // even if each of the rest has its own group
+			return true
+		}
+		keys[p.GroupKey(all[i].Lset, &buffer)] = struct{}{}
+	}
+	return false
+}
+
+// signed turns min and bottomk into max and topk, and back.
+func (p *Plan) signed(v float64) float64 {
+	if p.Aggregation == parser.MIN || p.Aggregation == parser.BOTTOMK {
+		return -v
+	}
+	return v
 }

@@ -38,6 +38,8 @@ type window struct {
 	step  float64 // interval between steps, in milliseconds
 	inner bool    // whether the expression is in a subquery
 	fixed bool    // whether an @ modifier is used, which gives every series a point at every step
+	// inexact is true in a subquery whose steps may lie outside the times that the engine selects.
+	inexact bool
 }
 
 func (m *Meter) newWindow(span float64, step time.Duration) window {
@@ -104,7 +106,7 @@ func (m *Meter) compile(expr parser.Expr, w window) estimate {
 		if e.Type() == parser.ValueTypeMatrix {
 			return m.compile(e.Expr, w)
 		}
-		in := m.compile(e.Expr, window{steps: 1, step: w.step, inner: w.inner})
+		in := m.compile(e.Expr, window{steps: 1, step: w.step, inner: w.inner, inexact: w.inexact})
 		return func() shape {
 			s := in()
 			s.points = s.series * w.steps
@@ -146,7 +148,7 @@ func (m *Meter) compile(expr parser.Expr, w window) estimate {
 
 func (m *Meter) selection(e *parser.VectorSelector, w window, lookback float64) *selection {
 	w.fixed = e.Timestamp != nil
-	s := &selection{window: w, lookback: max(lookback, 1), noBuckets: e.SkipHistogramBuckets}
+	s := &selection{window: w, lookback: max(lookback, 1), offset: e.OriginalOffset.Milliseconds(), noBuckets: e.SkipHistogramBuckets}
 	m.selectors[e] = s
 	return s
 }
@@ -166,6 +168,7 @@ func (m *Meter) subquery(e *parser.SubqueryExpr, outer window) estimate {
 	}
 	w := m.newWindow(span, cmp.Or(e.Step, DefaultSubqueryStep))
 	w.inner = true
+	w.inexact = outer.inexact || e.Timestamp != nil || e.Range%time.Millisecond != 0 || e.OriginalOffset%time.Millisecond != 0
 	if w.steps > float64(m.maxSteps) {
 		m.err = fmt.Errorf("%w: a subquery has %.0f steps, but the setting query_samples allows %d: ask for a shorter range or a larger step", budget.ErrMemory, w.steps, m.maxSteps)
 	}

@@ -15,16 +15,15 @@ type results struct {
 	series   map[labels.Labels]bool
 }
 
-// newResults returns nil unless the compiled argument of a function is a range selector whose select hints describe
-// its windows exactly.
+// newResults returns nil unless the compiled argument of a function is a range selector whose windows follow from its
+// select hints.
 func (m *Meter) newResults(arg parser.Expr, w window) *results {
 	matrix, ok := arg.(*parser.MatrixSelector)
-	if !ok || w.inner || !m.hasExactTimes {
+	if !ok {
 		return nil
 	}
 	selector := matrix.VectorSelector.(*parser.VectorSelector)
-	isRounded := matrix.Range%time.Millisecond != 0 || selector.OriginalOffset%time.Millisecond != 0
-	if isRounded || selector.Anchored || selector.Smoothed {
+	if matrix.Range%time.Millisecond != 0 || !m.hasExactWindows(selector, w) {
 		return nil
 	}
 	r := &results{selector: selector}
@@ -32,8 +31,17 @@ func (m *Meter) newResults(arg parser.Expr, w window) *results {
 	return r
 }
 
-// AcceptsResults reports whether the storage may evaluate the range function around the selector.
-func (s Selector) AcceptsResults() bool { return s.meter != nil && s.selection.results != nil }
+// hasExactWindows reports whether the times at which the engine reads a selector follow from its select hints.
+func (m *Meter) hasExactWindows(s *parser.VectorSelector, w window) bool {
+	isPlain := !s.Anchored && !s.Smoothed && s.OriginalOffset%time.Millisecond == 0
+	return isPlain && m.hasExactTimes && !w.inexact && (!w.inner || s.Timestamp == nil)
+}
+
+// AcceptsResults reports whether the storage may evaluate the range function around the selector, whose first window
+// starts with the selected times.
+func (s Selector) AcceptsResults() bool {
+	return s.meter != nil && s.selection.results != nil && !s.selection.window.inner
+}
 
 // MarkResults tells the range function around the selector that the samples of a series are its results.
 func (s Selector) MarkResults(ls labels.Labels) {

@@ -5,13 +5,18 @@ import (
 
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/promql"
-	"github.com/prometheus/prometheus/tsdb/chunkenc"
+
+	"github.com/muster-metrics/muster/tsdb/dedup"
+	"github.com/muster-metrics/muster/tsdb/fold"
 )
 
 // Series holds the summaries of one series at a time, for each interval of a table.
 type Series struct {
 	table *Table
 	parts []part
+
+	decoder fold.Decoder
+	samples []promql.FPoint
 }
 
 // NewSeries returns an empty Series for the table's grid and kind.
@@ -25,7 +30,7 @@ func (s *Series) MaxBytes() int64 {
 	if s.table.kind == counter {
 		perPart += 8 * maxResets
 	}
-	return int64(len(s.parts)) * perPart
+	return int64(len(s.parts))*perPart + 2*int64(cap(s.samples))*int64(unsafe.Sizeof(promql.FPoint{}))
 }
 
 // Reset removes all samples.
@@ -36,29 +41,31 @@ func (s *Series) Reset() {
 }
 
 // Fold adds the samples of intervals that are still empty. No sample may precede the first window. Fold returns false
-// for a histogram, for a value that the kind cannot summarise, and if the iterator fails.
-func (s *Series) Fold(it chunkenc.Iterator) bool {
+// for a histogram, for a value that the kind cannot summarise, and if decoding fails.
+func (s *Series) Fold(series *dedup.Series) bool {
 	grid, kind := &s.table.grid, s.table.kind
 	interval := 0
 	p, end := &s.parts[0], grid.end(0)
-	for typ := it.Next(); typ != chunkenc.ValNone; typ = it.Next() {
-		if typ != chunkenc.ValFloat {
+	for s.decoder.Reset(series); !s.decoder.IsDone(); {
+		var err error
+		if s.samples, err = s.decoder.Append(s.samples[:0]); err != nil {
 			return false
 		}
-		t, v := it.At()
-		for t >= end {
-			interval++
-			if interval == len(s.parts) {
-				return true
+		for _, sample := range s.samples {
+			for sample.T >= end {
+				interval++
+				if interval == len(s.parts) {
+					return true
+				}
+				p, end = &s.parts[interval], grid.end(interval)
 			}
-			p, end = &s.parts[interval], grid.end(interval)
-		}
-		p.exists = true
-		if !value.IsStaleNaN(v) && !p.add(kind, t, v) {
-			return false
+			p.exists = true
+			if !value.IsStaleNaN(sample.F) && !p.add(kind, sample.T, sample.F) {
+				return false
+			}
 		}
 	}
-	return it.Err() == nil
+	return true
 }
 
 // Reuse adds the reused segments of a row of an older table with the same kind and width of segments. reused has one

@@ -13,11 +13,11 @@ import (
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/storage"
-	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/tsdbutil"
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/api/prom/pieces"
+	"github.com/muster-metrics/muster/tsdb/dedup"
 )
 
 var functions = []string{"rate", "increase", "min_over_time", "max_over_time", "sum_over_time", "count_over_time", "avg_over_time"}
@@ -85,19 +85,14 @@ func randomSeries(r *rand.Rand, around Period) (s promql.Series, isOrdinary bool
 
 func (w Windows) period() Period { return Period{w.start(0), w.Ends.End()} }
 
-func iteratorOf(s promql.Series, p Period) chunkenc.Iterator {
-	var within promql.Series
-	for _, point := range s.Floats {
-		if p.From <= point.T && point.T <= p.To {
-			within.Floats = append(within.Floats, point)
-		}
+func storedSeries(t *testing.T, s promql.Series, p Period) *dedup.Series {
+	out := &dedup.Series{Period: dedup.Period{MinTime: p.From, MaxTime: p.To}}
+	all, err := storage.ExpandChunks(storage.NewSeriesToChunkEncoder(promql.NewStorageSeries(s)).Iterator(nil))
+	require.NoError(t, err)
+	for _, m := range all {
+		out.Chunks = append(out.Chunks, dedup.Chunk{MinTime: m.MinTime, MaxTime: m.MaxTime, Encoding: m.Chunk.Encoding(), Data: m.Chunk.Bytes()})
 	}
-	for _, point := range s.Histograms {
-		if p.From <= point.T && point.T <= p.To {
-			within.Histograms = append(within.Histograms, point)
-		}
-	}
-	return promql.NewStorageSeries(within).Iterator(nil)
+	return out
 }
 
 // summarise computes a function as a repeated query does: with random segments of a table for earlier windows.
@@ -108,7 +103,7 @@ func summarise(t *testing.T, r *rand.Rand, s promql.Series, function string, gri
 	old := NewTable(oldGrid, KindOf(function))
 	row := old.NewSeries()
 	old.Add(labels.EmptyLabels(), row)
-	isCached := row.Fold(iteratorOf(s, earlier.period()))
+	isCached := row.Fold(storedSeries(t, s, earlier.period()))
 	old.Add(s.Metric, row)
 	old.Trim()
 
@@ -121,7 +116,7 @@ func summarise(t *testing.T, r *rand.Rand, s promql.Series, function string, gri
 	row = table.NewSeries()
 	row.Reuse(old, 1, reused)
 	for _, p := range grid.Missing(grid.period(), reused) {
-		if !row.Fold(iteratorOf(s, p)) {
+		if !row.Fold(storedSeries(t, s, p)) {
 			return nil, false
 		}
 	}
@@ -219,7 +214,7 @@ func TestATableReportsAllItsMemory(t *testing.T) {
 	}
 	table := NewTable(grid, counter)
 	row := table.NewSeries()
-	require.True(t, row.Fold(iteratorOf(s, grid.period())))
+	require.True(t, row.Fold(storedSeries(t, s, grid.period())))
 	before := heap()
 	for i := range rows {
 		table.Add(labels.FromStrings("__name__", "http_requests_total", "instance", fmt.Sprint(i)), row)

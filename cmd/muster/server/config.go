@@ -95,6 +95,7 @@ type Config struct {
 	EvictMoved       EvictMovedConfig
 	Summaries        prom.SummaryLimits
 	FoldsAll         bool // see prom.Config
+	FoldsOnMembers   bool // likewise
 	Purge            PurgeConfig
 	Merges           tsdb.MergeSchedule
 	ChunkFileBytes   int64           // size of the chunk files of a block; see tsdb.Config
