@@ -182,7 +182,8 @@ func (r *agedRun) startSystems(ctx context.Context) (err error) {
 	if !r.hasVictoriaMetrics() {
 		return nil
 	}
-	return r.addPeer().startAgedVictoriaMetrics(ctx, r.options, r.dataset)
+	_, err = r.addPeer().startAgedVictoriaMetrics(ctx, r.options, r.dataset)
+	return err
 }
 
 func (r *agedRun) startCluster(ctx context.Context, b namedBinary) (*agedCluster, error) {

@@ -130,6 +130,11 @@ func (r *agedRun) noteComparison(other *server, path string, difference error) {
 	}
 }
 
+// isDeficient reports whether a query has failed, or its result is incomplete or empty.
+func isDeficient(a fleet.Answer) bool {
+	return a.Status != http.StatusOK || a.Header.Get("Muster-Complete") == "false" || aged.IsEmpty(a.Body)
+}
+
 // getAll sends requests as a browser does, and returns the bodies. An incomplete or empty result is an error.
 func (s *server) getAll(ctx context.Context, paths []string) ([][]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
@@ -143,7 +148,7 @@ func (s *server) getAll(ctx context.Context, paths []string) ([][]byte, error) {
 			if err != nil {
 				return err
 			}
-			if a.Status != http.StatusOK || a.Header.Get("Muster-Complete") == "false" || aged.IsEmpty(a.Body) {
+			if isDeficient(a) {
 				return fmt.Errorf("%s: failed, incomplete or empty result of %s: %d %.500s", s.name, path, a.Status, a.Body)
 			}
 			bodies[i] = a.Body

@@ -60,21 +60,26 @@ func (o options) victoriaMetricsData(ctx context.Context, d aged.Dataset) (strin
 		if err := storage.awaitMetric(ctx, "vm_rows_added_to_storage_total", d.Samples()); err != nil {
 			return err
 		}
-		for _, path := range []string{"/internal/force_flush", "/internal/force_merge"} {
-			if err := trigger(ctx, storage.url+path); err != nil {
-				return err
-			}
-		}
-		// The merge starts in the background, and the page of metrics is cached for a second.
-		if err := fleet.Rest(ctx, 2*time.Second); err != nil {
-			return err
-		}
-		if err := storage.awaitMetric(ctx, "vm_active_force_merges", 0); err != nil {
+		if err := storage.forceMerge(ctx); err != nil {
 			return err
 		}
 		return p.shutDown()
 	})
 	return filepath.Join(dir, "victoriametrics", "0"), err
+}
+
+// forceMerge makes a storage node of VictoriaMetrics flush and merge all its samples, and waits for the end.
+func (s *server) forceMerge(ctx context.Context) error {
+	for _, path := range []string{"/internal/force_flush", "/internal/force_merge"} {
+		if err := trigger(ctx, s.url+path); err != nil {
+			return err
+		}
+	}
+	// The merge starts in the background, and the page of metrics is cached for a second.
+	if err := fleet.Rest(ctx, 2*time.Second); err != nil {
+		return err
+	}
+	return s.awaitMetric(ctx, "vm_active_force_merges", 0)
 }
 
 func (s *server) awaitMetric(ctx context.Context, name string, want int64) error {

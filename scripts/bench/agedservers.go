@@ -42,7 +42,7 @@ func startAgedCluster(ctx context.Context, o options, d aged.Dataset, nodes int,
 		return nil, err
 	}
 	c := &agedCluster{Fleet: f}
-	if err = c.createTenant(ctx, d); err == nil {
+	if err = c.createTenant(ctx, d, o.tenantFlags); err == nil {
 		err = c.placeBlocks(ctx, filepath.Join(data, aged.ArchiveDir))
 	}
 	if err != nil {
@@ -53,8 +53,8 @@ func startAgedCluster(ctx context.Context, o options, d aged.Dataset, nodes int,
 }
 
 // createTenant creates the tenant, and writes a sample so that each node creates its directory.
-func (c *agedCluster) createTenant(ctx context.Context, d aged.Dataset) error {
-	if _, err := c.Nodes[0].CLI(ctx, "tenant", "create", tenant, "--retention", "16d"); err != nil {
+func (c *agedCluster) createTenant(ctx context.Context, d aged.Dataset, flags []string) error {
+	if _, err := c.Nodes[0].CLI(ctx, append([]string{"tenant", "create", tenant, "--retention", "16d"}, flags...)...); err != nil {
 		return err
 	}
 	// A current timestamp would make the sender's first hours out of order.
@@ -151,10 +151,11 @@ func (p *peer) startAgedPrometheus(ctx context.Context, o options, d aged.Datase
 func (o options) hasVictoriaMetrics() bool { return o.victoriaMetrics != "" || o.victoriaSingle != "" }
 
 // startAgedVictoriaMetrics starts three equal replicas, or a single node. The result cache has its default settings.
-func (p *peer) startAgedVictoriaMetrics(ctx context.Context, o options, d aged.Dataset) error {
+// It returns the replicas' HTTP addresses.
+func (p *peer) startAgedVictoriaMetrics(ctx context.Context, o options, d aged.Dataset) ([]string, error) {
 	data, err := o.victoriaMetricsData(ctx, d)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	replicas := peerNodes
 	if o.victoriaMetrics == "" {
@@ -162,11 +163,10 @@ func (p *peer) startAgedVictoriaMetrics(ctx context.Context, o options, d aged.D
 	}
 	for i := range replicas {
 		if err := os.CopyFS(filepath.Join(o.dir, "victoriametrics", strconv.Itoa(i)), os.DirFS(data)); err != nil {
-			return err
+			return nil, err
 		}
 	}
-	_, err = p.launchAgedVictoriaMetrics(ctx, o, replicas)
-	return err
+	return p.launchAgedVictoriaMetrics(ctx, o, replicas)
 }
 
 // launchAgedVictoriaMetrics starts a cluster of n replicas if it is installed, and otherwise a single node with the

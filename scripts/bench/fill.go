@@ -63,7 +63,12 @@ func post(ctx context.Context, to load.Target, req *prompb.WriteRequest) error {
 	if err != nil {
 		return err
 	}
-	body, attempt := snappy.Encode(nil, raw), -1
+	return postBody(ctx, to, snappy.Encode(nil, raw))
+}
+
+// postBody is like post, for a compressed request.
+func postBody(ctx context.Context, to load.Target, body []byte) error {
+	attempt := -1
 	return fleet.AwaitWithin(ctx, time.Minute, 200*time.Millisecond, func(ctx context.Context) error {
 		attempt++
 		if status, says := fleet.Post(ctx, client, to.URL, tenant, body, attempt); status/100 != 2 {

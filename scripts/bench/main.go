@@ -8,6 +8,7 @@
 // --scraped one real Prometheus sends node exporter metrics to all clusters at once. With --aged it
 // measures a dashboard and SLOs over months of samples; see package aged. With --steady it measures memory
 // at an ordinary load; see package steady. With --sizes it measures imports and other commands; see sizes.go.
+// With --heavy it measures queries of many series against a baseline; see heavy.go.
 //
 // # Comparing two binaries
 //
@@ -84,6 +85,7 @@ type options struct {
 	scraped         time.Duration
 	profiles        string
 	aged            string
+	heavy           string
 	steady          string
 	steadySeries    int
 	data            string
@@ -105,7 +107,8 @@ type options struct {
 	victoriaMetrics string // directory of vmstorage, vminsert and vmselect
 	victoriaSingle  string // single-node binary of VictoriaMetrics
 
-	dir string // parent directory of all data directories
+	dir         string   // parent directory of all data directories
+	tenantFlags []string // added when an aged cluster creates its tenant
 }
 
 func main() {
@@ -130,11 +133,12 @@ func main() {
 	flag.BoolVar(&o.smallQueries, "small-queries", false, "compare the panels of one host and a lone query with Prometheus, by alternating bursts")
 	flag.BoolVar(&o.rules, "rules", false, "compare 1,000 rules with Prometheus, and measure 10,000 rules in 100 tenants")
 	flag.DurationVar(&o.scraped, "scraped", 0, "measure for this long while one Prometheus sends node exporter metrics to all clusters at once")
-	flag.StringVar(&o.profiles, "profiles", "", "with --rules, --small-queries or --aged, a directory for the nodes' CPU profiles, which are taken after each measurement")
+	flag.StringVar(&o.profiles, "profiles", "", "with --rules, --small-queries, --aged or --heavy, a directory for the nodes' CPU profiles, which are taken after each measurement")
 	flag.StringVar(&o.aged, "aged", "", "measure a dashboard and SLOs on three nodes with months of samples: all, or some of "+strings.Join(agedParts(), ",")+"; needs Linux")
+	flag.StringVar(&o.heavy, "heavy", "", "compare heavy queries with release 0.9.0 as --baseline: all, some of "+strings.Join(heavyParts, ",")+", or single cases; needs Linux")
 	flag.StringVar(&o.steady, "steady", "", "measure memory at an ordinary load: all, or some of head,cluster,saturated,million; needs Linux")
 	flag.IntVar(&o.steadySeries, "steady-series", 0, "with --steady, the active series of head or million, a multiple of 500; turns their limits off")
-	flag.StringVar(&o.data, "data", "", "with --aged, a directory that keeps the generated data for later runs")
+	flag.StringVar(&o.data, "data", "", "with --aged or --heavy, a directory that keeps the generated data for later runs")
 	flag.DurationVar(&o.mergeWait, "merge-wait", 5*time.Minute, "with --aged, the longest wait for the nodes to merge their blocks")
 	flag.BoolVar(&o.pairs, "pairs", false, "measure the writes of an HA pair of senders, with and without deduplication")
 	flag.StringVar(&o.scaling, "scaling", "", "compare the cluster sizes under these loads: large (one tenant), small (400 tenants), or large,small")
@@ -142,11 +146,11 @@ func main() {
 	flag.StringVar(&o.history, "history", "", "check the cost of work in the bucket: reads, compaction, or reads,compaction; needs Linux, minio and thanos")
 	flag.StringVar(&o.durable, "durable", "", "check the cost of durable writes against release 0.9.0 as --baseline: all, or some of one,many,slow; needs Linux")
 	flag.StringVar(&o.sizes, "sizes", "", "check that the cost of commands grows with their input: all, or some of "+strings.Join(sizeParts(), ",")+"; needs Linux")
-	flag.StringVar(&o.baseline, "baseline", "", "another muster binary to compare with; needs --aged, --bursts, --durable, --scaling, --sizes, --small-queries or --steady")
+	flag.StringVar(&o.baseline, "baseline", "", "another muster binary to compare with; needs --aged, --bursts, --durable, --heavy, --scaling, --sizes, --small-queries or --steady")
 	flag.StringVar(&o.baselineShards, "baseline-shards", "", "with --bursts, the shards with which the baseline's tenants are created")
 	flag.BoolVar(&o.queries, "queries", true, "with --bursts, also compare queries")
 	flag.IntVar(&o.deletions, "deletions", 0, "with --bursts, the number of deletions that the first tenant has, except on the baseline; they match no series")
-	flag.IntVar(&o.times, "times", 3, "number of times to run each query, to refresh the dashboard, to run each cluster of --scaling, and to send four bursts with --bursts or --small-queries")
+	flag.IntVar(&o.times, "times", 3, "number of times to run each query or round of --heavy, to refresh the dashboard, to run each cluster of --scaling, and to send four bursts with --bursts or --small-queries")
 	installed, _ := exec.LookPath("prometheus")
 	flag.StringVar(&o.prometheus, "prometheus", installed, "Prometheus binary to compare with; empty skips it")
 	installed, _ = exec.LookPath("prometheus-node-exporter")
@@ -158,7 +162,7 @@ func main() {
 	}
 	flag.StringVar(&o.victoriaMetrics, "victoriametrics", installed, "directory of the vmstorage, vminsert and vmselect binaries to compare with; empty skips them")
 	installed, _ = exec.LookPath("victoria-metrics")
-	flag.StringVar(&o.victoriaSingle, "victoria-metrics", installed, "the single-node binary to compare with in --sizes, and in --aged if --victoriametrics is empty")
+	flag.StringVar(&o.victoriaSingle, "victoria-metrics", installed, "the single-node binary to compare with in --sizes, and in --aged and --heavy if --victoriametrics is empty")
 	flag.Parse()
 	for n := range strings.SplitSeq(*nodes, ",") {
 		i, err := strconv.Atoi(n)
@@ -211,8 +215,11 @@ func run(ctx context.Context, o options) (err error) {
 	if o.aged != "" {
 		return measureAged(ctx, o)
 	}
+	if o.heavy != "" {
+		return measureHeavy(ctx, o)
+	}
 	if o.baseline != "" && !o.smallQueries {
-		return errors.New("--baseline needs --aged, --bursts, --durable, --scaling, --sizes, --small-queries or --steady, such as --bursts large")
+		return errors.New("--baseline needs --aged, --bursts, --durable, --heavy, --scaling, --sizes, --small-queries or --steady, such as --bursts large")
 	}
 	if o.scraped > 0 {
 		return besidePrometheus(ctx, o, measureScraped)

@@ -42,9 +42,9 @@ func musterOf(f *fleet.Fleet) *server {
 	return s
 }
 
-func startMuster(ctx context.Context, o options, nodes int) (*fleet.Fleet, error) {
+func startMuster(ctx context.Context, o options, nodes int, flags ...string) (*fleet.Fleet, error) {
 	return fleet.Start(ctx, fleet.Config{
-		Binary: o.binary, Dir: filepath.Join(o.dir, strconv.Itoa(nodes)), Nodes: nodes, Factor: min(o.factor, nodes), Args: []string{"--grpc.tls", "off"},
+		Binary: o.binary, Dir: filepath.Join(o.dir, strconv.Itoa(nodes)), Nodes: nodes, Factor: min(o.factor, nodes), Args: append([]string{"--grpc.tls", "off"}, flags...),
 	})
 }
 

@@ -184,7 +184,9 @@ func (s *series) chunksUntil(end int64) (all []chunks.Meta, _ error) {
 			app.Append(0, at, value)
 			meta.MinTime, meta.MaxTime = min(meta.MinTime, at), at
 		}
-		all = append(all, meta)
+		if meta.Chunk.NumSamples() > 0 {
+			all = append(all, meta)
+		}
 	}
 	return all, nil
 }

@@ -10,6 +10,8 @@
 //	compare.go   compares two responses
 //	report.go    prints the table, and checks the limits
 //
+// The files heavy.go and heavyqueries.go define the series and the queries of make bench ONLY=heavy.
+//
 // # Load
 //
 // Four node exporters are scraped every 15 s. Three nodes start with 15 days of two-hour blocks, and a filesystem

@@ -75,7 +75,7 @@ func (r *Report) Print(w io.Writer) (missed error) {
 			// A cost below zero means that the background rate was overestimated.
 			if ratio := r.ratio(row, 0); ratio <= 0 || ratio > row.Limit {
 				limit += ", missed"
-				missed = errors.Join(missed, fmt.Errorf("%s: %.3f times the CPU time of %s, want 0 to %v", row.Name, ratio, r.Systems[1], row.Limit))
+				missed = errors.Join(missed, fmt.Errorf("%s: %.3f times the cost of %s, want 0 to %v", row.Name, ratio, r.Systems[1], row.Limit))
 			}
 			if row.Aim != "" {
 				limit += "; aim: " + row.Aim

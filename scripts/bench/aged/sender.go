@@ -3,10 +3,12 @@ package aged
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/golang/snappy"
+	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/prompb"
 
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
@@ -24,7 +26,9 @@ type Sender struct {
 	post    Post
 	start   int64
 	present atomic.Int64
-	acked   map[string]int64 // samples by metric name
+	acked   map[string]int64 // samples by metric name, without stale markers
+
+	seriesPerRequest int
 }
 
 // NewSender returns a Sender of the samples that follow the dataset.
@@ -41,6 +45,7 @@ func (d Dataset) Send(ctx context.Context, post Post) error {
 
 func (d Dataset) senderFrom(start int64, post Post) *Sender {
 	s := &Sender{source: d.source(), post: post, start: start, acked: map[string]int64{}}
+	s.seriesPerRequest = len(s.source)
 	s.source.skip(start)
 	s.present.Store(start)
 	return s
@@ -53,6 +58,11 @@ func (s *Sender) Present() int64 { return s.present.Load() }
 // CatchUp writes the scrapes that are due.
 func (s *Sender) CatchUp(ctx context.Context) error {
 	return s.sendUntil(ctx, floor(time.Now().UnixMilli(), scrapeGap), 5*minute)
+}
+
+// SendNext writes the samples of the next period. All samples of a series are in the same request.
+func (s *Sender) SendNext(ctx context.Context, period time.Duration) error {
+	return s.sendUntil(ctx, s.Present()+period.Milliseconds(), period.Milliseconds())
 }
 
 // Run writes each scrape when it is due, until stop is closed or a write fails.
@@ -82,27 +92,38 @@ func (s *Sender) AwaitWrite(ctx context.Context) error {
 func (s *Sender) sendUntil(ctx context.Context, end, perRequest int64) error {
 	for s.Present() < end {
 		next := min(end, s.Present()+perRequest)
-		var req prompb.WriteRequest
-		for _, one := range s.source {
-			var samples []prompb.Sample
-			for at, value := range one.until(next) {
-				samples = append(samples, prompb.Sample{Timestamp: at, Value: value})
+		for part := range slices.Chunk(s.source, s.seriesPerRequest) {
+			if err := s.send(ctx, part, next); err != nil {
+				return err
 			}
-			if len(samples) > 0 {
-				req.Timeseries = append(req.Timeseries, prompb.TimeSeries{Labels: prompb.FromLabels(one.labels, nil), Samples: samples})
-			}
-		}
-		raw, err := req.Marshal()
-		if err != nil {
-			return err
-		}
-		if err := s.post(ctx, snappy.Encode(nil, raw)); err != nil {
-			return err
-		}
-		for _, sent := range req.Timeseries {
-			s.acked[sent.Labels[0].Value] += int64(len(sent.Samples)) // __name__ sorts first
 		}
 		s.present.Store(next)
+	}
+	return nil
+}
+
+// send writes the samples of some series before end, in one request.
+func (s *Sender) send(ctx context.Context, part source, end int64) error {
+	var req prompb.WriteRequest
+	for _, one := range part {
+		var samples []prompb.Sample
+		for at, v := range one.until(end) {
+			samples = append(samples, prompb.Sample{Timestamp: at, Value: v})
+		}
+		if len(samples) > 0 {
+			req.Timeseries = append(req.Timeseries, prompb.TimeSeries{Labels: prompb.FromLabels(one.labels, nil), Samples: samples})
+		}
+	}
+	raw, err := req.Marshal()
+	if err != nil {
+		return err
+	}
+	if err := s.post(ctx, snappy.Encode(nil, raw)); err != nil {
+		return err
+	}
+	for _, sent := range req.Timeseries {
+		kept := slices.DeleteFunc(sent.Samples, func(p prompb.Sample) bool { return value.IsStaleNaN(p.Value) })
+		s.acked[sent.Labels[0].Value] += int64(len(kept)) // __name__ sorts first
 	}
 	return nil
 }

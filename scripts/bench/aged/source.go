@@ -20,6 +20,7 @@ const (
 	hosts          = 4
 	scrapeInterval = 15 * second
 	scrapeGap      = scrapeInterval / hosts // between the scrapes of two hosts
+	firstScrape    = 250                    // after the start of a dataset
 )
 
 // Dataset describes the samples that the systems have at their start. Equal datasets have equal samples.
@@ -53,7 +54,7 @@ func floor(t, width int64) int64 { return t - t%width }
 // Samples returns the number of samples in the dataset.
 func (d Dataset) Samples() int64 { return d.source().skip(d.End) }
 
-// source generates the samples of all series, which are sorted by their labels.
+// source generates the samples of all series. They are sorted by their labels if the dataset has blocks.
 type source []*series
 
 func (d Dataset) source() source {
@@ -65,10 +66,12 @@ func (d Dataset) source() source {
 	for _, s := range all {
 		s.random.Seed(labels.StableHash(s.labels), 0)
 		s.units = s.level
-		s.next = d.start + s.offset + 250
+		s.next = d.start + s.offset + firstScrape
 		s.denseFrom = d.denseFrom
 	}
-	slices.SortFunc(all, func(a, b *series) int { return labels.Compare(a.labels, b.labels) })
+	if d.start < d.End {
+		slices.SortFunc(all, func(a, b *series) int { return labels.Compare(a.labels, b.labels) })
+	}
 	return all
 }
 
@@ -93,6 +96,7 @@ type series struct {
 	shape
 	schedule
 	labels    labels.Labels
+	noisy     *noisyCounter // replaces the shape if not nil
 	denseFrom int64
 
 	random rand.PCG
@@ -104,17 +108,25 @@ type series struct {
 func (s *series) until(end int64) iter.Seq2[int64, float64] {
 	return func(yield func(int64, float64) bool) {
 		for s.next < end {
-			at := s.next + delayOf(s.next)
+			scheduled := s.next
 			if s.next >= s.denseFrom {
 				s.next += s.interval
 			} else {
 				s.next += s.oldInterval
 			}
-			if !yield(at, s.nextValue()) {
+			if delay, value, ok := s.scrape(scheduled); ok && !yield(scheduled+delay, value) {
 				return
 			}
 		}
 	}
+}
+
+// scrape returns the delay and the value of the next sample, or false if the scrape has no sample.
+func (s *series) scrape(scheduled int64) (delay int64, value float64, ok bool) {
+	if s.noisy != nil {
+		return s.noisy.scrape(&s.random)
+	}
+	return delayOf(scheduled), s.nextValue(), true
 }
 
 // delayOf returns the delay of a scrape. Two percent are a few milliseconds late, which affects compression.
