@@ -103,9 +103,9 @@ func (copiedPart) Close() error { return nil }
 
 // headPart reads the series of a storedSet without its querier's lock.
 type headPart struct {
-	set   storedSet
-	open  openChunkReader
-	metas []chunks.Meta
+	set     storedSet
+	inOrder inOrderReader
+	metas   []chunks.Meta
 }
 
 func newHeadPart(of *storedSet) (*headPart, error) {
@@ -114,13 +114,13 @@ func newHeadPart(of *storedSet) (*headPart, error) {
 		return nil, err
 	}
 	return &headPart{
-		set:  storedSet{q: of.q, head: reader, indexes: reader.indexes[:len(of.indexes)]},
-		open: openChunkReader{head: of.q.db.Head(), mint: of.mint, maxt: of.maxt},
+		set:     storedSet{q: of.q, head: reader, indexes: reader.indexes[:len(of.indexes)]},
+		inOrder: newInOrderReader(of.q.db.Head(), of.mint, of.maxt),
 	}, nil
 }
 
 func (p *headPart) read(ref storage.SeriesRef, all []dedup.Chunk) (_ labels.Labels, _ []dedup.Chunk, err error) {
-	ls, all, ok := p.open.read(ref, all)
+	ls, all, ok := p.inOrder.read(ref, all)
 	if !ok {
 		p.metas, err = p.set.readChunks(p.metas, ref)
 		for _, m := range p.metas {

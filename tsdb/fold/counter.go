@@ -40,21 +40,3 @@ func (c Counter) Extrapolate(divisor float64) float64 {
 	}
 	return c.Increase * ((sampled + before + after) / sampled / divisor)
 }
-
-// An extrapolator reuses the factor of the last window, which regular samples make equal at most steps.
-type extrapolator struct {
-	divisor, factor float64
-	last            Counter // with the increase 1, and a first value that does not shorten the extrapolation
-}
-
-func (e *extrapolator) extrapolate(c Counter) float64 {
-	if c.First >= 0 && c.First < 2*c.Increase { // the counter may have been 0 within the window
-		return c.Extrapolate(e.divisor)
-	}
-	increase := c.Increase
-	if c.Samples != e.last.Samples || c.BeforeMs != e.last.BeforeMs || c.SampledMs != e.last.SampledMs { // AfterMs is the rest
-		c.Increase, c.First = 1, -1
-		e.last, e.factor = c, c.Extrapolate(e.divisor)
-	}
-	return increase * e.factor
-}

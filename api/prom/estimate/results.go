@@ -11,8 +11,10 @@ import (
 // results lists the series of a range selector for which the storage has evaluated the surrounding function. Such a
 // series has the function's value at the end of each window, or no sample at that time.
 type results struct {
+	matrix   *parser.MatrixSelector
 	selector *parser.VectorSelector
 	series   map[labels.Labels]bool
+	hasAll   bool // whether all series hold results, and none is listed
 }
 
 // newResults returns nil unless the compiled argument of a function is a range selector whose windows follow from its
@@ -26,7 +28,7 @@ func (m *Meter) newResults(arg parser.Expr, w window) *results {
 	if matrix.Range%time.Millisecond != 0 || !m.hasExactWindows(selector, w) {
 		return nil
 	}
-	r := &results{selector: selector}
+	r := &results{matrix: matrix, selector: selector}
 	m.selectors[selector].results = r
 	return r
 }
@@ -54,7 +56,7 @@ func (s Selector) MarkResults(ls labels.Labels) {
 
 // has reports whether the argument of a range function holds results. It returns false for a nil list.
 func (r *results) has(m promql.Matrix) bool {
-	return r != nil && len(r.series) > 0 && r.series[m[0].Metric]
+	return r != nil && (r.hasAll || len(r.series) > 0 && r.series[m[0].Metric])
 }
 
 // pass returns the result for the window that the engine evaluates.
