@@ -175,7 +175,7 @@ func (s *Scan) Select(ctx context.Context, entries []uint32, memory *budget.Acco
 	for _, next := range order {
 		if n := len(out); n > 0 && labels.Equal(out[n-1].Lset, next.Lset) {
 			out[n-1].Chunks = append(out[n-1].Chunks, next.Chunks...)
-			k.uncharged -= dedup.SeriesCost
+			k.uncharged -= dedup.SeriesCost + int64(next.Lset.ByteSize())
 		} else {
 			out = append(out, *next)
 		}
@@ -198,7 +198,7 @@ func (k *seriesKeeper) keep(ctx context.Context, ls labels.Labels, read []dedup.
 	}
 	kept, size := k.store.Keep(nil, read, true)
 	k.all = append(k.all, dedup.Series{Lset: ls, Chunks: kept, Period: k.period})
-	k.uncharged += dedup.SeriesCost + size
+	k.uncharged += dedup.SeriesCost + size + int64(ls.ByteSize())
 	if k.uncharged < chargeStep {
 		return nil
 	}

@@ -74,7 +74,6 @@ func (l scanLookup) addCopies(ctx context.Context, set storage.ChunkSeriesSet) e
 		for it = series.Iterator(it); it.Next(); {
 			read = append(read, ChunkOf(it.At()))
 		}
-		k.uncharged += 8 + int64(series.Labels().ByteSize())
 		if err := errors.Join(it.Err(), k.keep(ctx, series.Labels(), read)); err != nil {
 			return err
 		}
@@ -84,7 +83,7 @@ func (l scanLookup) addCopies(ctx context.Context, set storage.ChunkSeriesSet) e
 		refs[i] = storage.SeriesRef(i)
 	}
 	l.scan.addPart(refs, math.MinInt64, math.MaxInt64, func() (partReader, error) { return copiedPart(k.all), nil })
-	return errors.Join(set.Err(), l.memory.Charge(k.uncharged))
+	return errors.Join(set.Err(), l.memory.Charge(k.uncharged+8*int64(len(refs))))
 }
 
 // ChunkOf converts a chunk that was read with AsStored.

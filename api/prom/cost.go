@@ -60,10 +60,21 @@ func tooLarge(err error) apiError {
 
 // charge reserves n bytes that the query is about to use, and fails the query if the memory is not
 // available.
-func (q *query) charge(n int64) error {
-	err := q.account.Charge(n)
+func (q *query) charge(n int64) error { return q.selectMemory().charge(n) }
+
+// A mergeMemory is charged for the series that a merge receives and keeps.
+type mergeMemory struct {
+	account *budget.Account
+	fail    func(error) // ends the merge, and the reads that feed it
+}
+
+// selectMemory makes a lack of memory fail the query.
+func (q *query) selectMemory() mergeMemory { return mergeMemory{q.account, q.Fail} }
+
+func (m mergeMemory) charge(n int64) error {
+	err := m.account.Charge(n)
 	if err != nil {
-		q.Fail(err)
+		m.fail(err)
 	}
 	return err
 }

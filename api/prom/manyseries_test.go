@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -155,7 +156,7 @@ func TestAQueryOfTooManySeriesIsRefusedBeforeItReadsChunks(t *testing.T) {
 		}{
 			{"query", instant(`{job!=""}`), crowdBudget},
 			{"query", instant(`topk(101, {job!=""})`), crowdBudget},
-			{"query", instant(`count by (__name__) ({job!=""})`), crowdBudget / 3},
+			{"query", instant(`stddev by (__name__) ({job!=""})`), crowdBudget / 3},
 			{"query_range", overRange(`sum(m0)`, 1000) + "&stats=true", crowdBudget}, // not in pieces
 			{"query_range", overRange(`{job!=""}`, 1000), crowdBudget},
 		} {
@@ -200,7 +201,12 @@ func TestAQueryThatJustFitsIsNotRefusedEarly(t *testing.T) {
 			ask(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				self.api.Tenant("a").ServeHTTP(reservationRecorder{w, self.api, &needed}, r)
 			}), "query", instant(expr)).requireComplete(t)
-			b.setBudget(4 * (needed + 64<<10)) // accounts reserve in steps of this size
+			r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/?"+instant(expr), nil)
+			out, _, err := self.api.run(t.Context(), scope{tenant: "a"}, endpoint{handler: (*API).instant}, r, nil)
+			require.NoError(t, err)
+			out.close()
+			needed = max(needed, out.account.Peak()) // a fold has freed its memory before the response
+			b.setBudget(4 * (needed + 64<<10))       // accounts reserve in steps of this size
 			got := self.query("a", expr)
 			require.Equal(t, http.StatusOK, got.code, "%s: %s", expr, got.Error)
 		}

@@ -7,7 +7,6 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
@@ -147,6 +146,18 @@ func TestAFoldGoesOnWithoutAMemberAsASelectDoes(t *testing.T) {
 	}
 }
 
+func TestTheFoldsOfAQueryWaitOnceForAMemberThatHangsBetweenRounds(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		b, _ := newFoldingCluster(t, 3)
+		b.members[2].betweenRounds(hang)
+		start := time.Now()
+		result, place := b.members[0].foldPlace("sum(m) + count(m) + max(m)")
+		require.Contains(t, result, `"8230"`)
+		require.Equal(t, "members", place)
+		require.Equal(t, 20*time.Second, time.Since(start).Round(time.Second))
+	})
+}
+
 func TestAFoldDoesNotWaitForASlowMemberInItsSecondRound(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b, _ := newFoldingCluster(t, 3, func(c *Config) { c.Awaited = slowAfter(t, "n3", time.Second) })
@@ -193,17 +204,37 @@ func TestCancelingAQueryStopsItsFoldOnAllMembers(t *testing.T) {
 		time.Sleep(time.Second)
 		used, _ := b.members[1].api.cfg.Memory.Used()
 		require.Positive(t, used)
-		require.Equal(t, 1, b.members[1].reader.ServedFolds())
-		require.Equal(t, 3, b.members[1].api.idleCores(4))
+		require.Zero(t, b.members[1].reader.ServedFolds(), "waiting takes no core")
 
 		cancel()
 		time.Sleep(time.Second)
 		for _, m := range b.members {
 			used, _ := m.api.cfg.Memory.Used()
 			require.Zero(t, used, m.Name)
-			require.Zero(t, m.reader.ServedFolds(), m.Name)
 		}
 	})
+}
+
+// stalledFold holds up a member's results until a channel is closed.
+type stalledFold struct {
+	*read.Reader
+	resume <-chan struct{}
+}
+
+type stalledStream struct {
+	grpc.BidiStreamingServer[peerpb.FoldRequest, peerpb.FoldResponse]
+	resume <-chan struct{}
+}
+
+func (s stalledStream) Send(resp *peerpb.FoldResponse) error {
+	if len(resp.Rows) > 0 {
+		<-s.resume
+	}
+	return s.BidiStreamingServer.Send(resp)
+}
+
+func (s stalledFold) Fold(stream grpc.BidiStreamingServer[peerpb.FoldRequest, peerpb.FoldResponse]) error {
+	return s.Reader.Fold(stalledStream{stream, s.resume})
 }
 
 func TestAMemberServesAtMostAsManyFoldsAsQueries(t *testing.T) {
@@ -215,13 +246,10 @@ func TestAMemberServesAtMostAsManyFoldsAsQueries(t *testing.T) {
 		b.members[1].requireSum(sumOfFoldable, "members")
 
 		resume, done := make(chan struct{}), make(chan reply)
-		b.members[2].betweenRounds(func(context.Context) error {
-			<-resume
-			return nil
-		})
+		b.members[2].serve(stalledFold{b.members[2].reader, resume})
 		go func() { done <- b.members[0].query("a", "sum(m)") }()
-		synctest.Wait()
 		time.Sleep(time.Second)
+		require.Equal(t, 1, b.members[2].reader.ServedFolds())
 		b.members[1].requireSum(sumOfFoldable, "fallback")
 
 		close(resume)

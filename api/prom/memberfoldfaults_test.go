@@ -1,22 +1,19 @@
 package prom
 
 import (
+	"context"
 	"fmt"
 	"math"
 	"net/http"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc"
 
-	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
-	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
 )
@@ -139,29 +136,6 @@ func TestEqualValuesAreRankedAlikeWithAndWithoutCachedSteps(t *testing.T) {
 	})
 }
 
-// pausingReader calls a function before a fold reads its verdicts.
-type pausingReader struct {
-	*read.Reader
-	betweenRounds func()
-}
-
-func (r pausingReader) Fold(stream grpc.BidiStreamingServer[peerpb.FoldRequest, peerpb.FoldResponse]) error {
-	return r.Reader.Fold(pausingStream{stream, r.betweenRounds})
-}
-
-type pausingStream struct {
-	grpc.BidiStreamingServer[peerpb.FoldRequest, peerpb.FoldResponse]
-	betweenRounds func()
-}
-
-func (s pausingStream) Recv() (*peerpb.FoldRequest, error) {
-	req, err := s.BidiStreamingServer.Recv()
-	if err == nil && req.Selection == nil {
-		s.betweenRounds()
-	}
-	return req, err
-}
-
 func TestAFoldKeepsSamplesThatLeaveTheHeadBetweenItsRounds(t *testing.T) {
 	compact := func(m *member, key tsdb.Key) error { return m.DB.Cut(m.cluster.t.Context(), key) }
 	evict := func(m *member, key tsdb.Key) error {
@@ -189,10 +163,11 @@ func TestAFoldKeepsSamplesThatLeaveTheHeadBetweenItsRounds(t *testing.T) {
 				b.write(key, labels.FromStrings("__name__", "m", "i", "7"), sample{ms(90 * time.Second), 1000}) // late
 				moving.write(key, seriesM, sample{ms(time.Minute), 5})                                          // differs
 				moved := make(chan error, 1)
-				moving.serve(pausingReader{moving.reader, sync.OnceFunc(func() {
+				moving.betweenRounds(func(context.Context) error {
 					go func() { moved <- c.move(moving, key) }()
 					time.Sleep(c.pause)
-				})})
+					return nil
+				})
 				got, _ := m.summarised(m.api.Tenant("a"), "query_range", graphOf("sum(sum_over_time(m[2m]))", 10*time.Second, 0))
 				got.requireComplete(t)
 				require.NoError(t, <-moved)

@@ -12,7 +12,7 @@ import (
 // ahead into a few reusable batches. If the stream ends early, the series received so far are still
 // used.
 type memberStream struct {
-	query      *query
+	memory     mergeMemory
 	full, free chan *read.Batch
 	current    *read.Batch // batch being read; nil before the first series
 	read       int         // number of series already read from the current batch
@@ -27,7 +27,7 @@ func (q *query) startStream(ctx context.Context, node string, tracked *tenantRea
 	call := func(handle func(*read.EncodedResponse) error) error {
 		return q.api.members.SelectSeries(ctx, node, req, handle)
 	}
-	return q.startCall(ctx, req, call, func(from *peerpb.Provenance, err error) {
+	return q.startCall(ctx, req, q.selectMemory(), call, func(from *peerpb.Provenance, err error) {
 		if err != nil {
 			q.memberFailed(ctx, node, err)
 		} else {
@@ -40,8 +40,8 @@ func (q *query) startStream(ctx context.Context, node string, tracked *tenantRea
 type memberCall func(handle func(*read.EncodedResponse) error) error
 
 // startCall is like startStream for any call. It reports the outcome before the stream ends.
-func (q *query) startCall(ctx context.Context, req *peerpb.SelectRequest, call memberCall, ended func(*peerpb.Provenance, error)) *memberStream {
-	f := &memberStream{query: q, full: make(chan *read.Batch, readAhead), free: make(chan *read.Batch, readAhead+1)}
+func (q *query) startCall(ctx context.Context, req *peerpb.SelectRequest, memory mergeMemory, call memberCall, ended func(*peerpb.Provenance, error)) *memberStream {
+	f := &memberStream{memory: memory, full: make(chan *read.Batch, readAhead), free: make(chan *read.Batch, readAhead+1)}
 	q.running.Go(func() {
 		defer close(f.full)
 		ended(f.receive(ctx, req, call))
@@ -57,7 +57,7 @@ func (f *memberStream) receive(ctx context.Context, req *peerpb.SelectRequest, c
 		if err != nil {
 			return err
 		}
-		if err := f.query.charge(size); err != nil {
+		if err := f.memory.charge(size); err != nil {
 			return err
 		}
 		b.Charged += size
@@ -98,7 +98,7 @@ func (f *memberStream) push(ctx context.Context, b *read.Batch) error {
 func (f *memberStream) next() *dedup.Series {
 	for f.current == nil || f.read == len(f.current.Series) {
 		if b := f.current; b != nil {
-			f.query.account.Refund(b.Charged)
+			f.memory.account.Refund(b.Charged)
 			b.Charged = 0
 			select {
 			case f.free <- b:

@@ -36,10 +36,11 @@ type cursor struct {
 // replicaSet merges the series from several members and drops duplicate chunks. Merging starts only
 // at the first call to Next, so that a query with many selects can send them all concurrently.
 type replicaSet struct {
-	ctx   context.Context // context of the Select call, which outlives the set
-	read  *tenantRead
-	query *query
-	limit int
+	ctx    context.Context // context of the Select call, which outlives the set
+	read   *tenantRead
+	query  *query
+	memory mergeMemory
+	limit  int
 	// reducer is applied to each merged series. It may be nil.
 	reducer *reducer
 
@@ -55,14 +56,14 @@ type replicaSet struct {
 	kept             dedup.ChunkStore
 }
 
-func (q *query) newReplicaSet(ctx context.Context, tracked *tenantRead) *replicaSet {
-	return &replicaSet{ctx: ctx, read: tracked, query: q, kept: dedup.ChunkStore{Account: q.account}}
+func (q *query) newReplicaSet(ctx context.Context, tracked *tenantRead, memory mergeMemory) *replicaSet {
+	return &replicaSet{ctx: ctx, read: tracked, query: q, memory: memory, kept: dedup.ChunkStore{Account: memory.account}}
 }
 
 // addOwn adds this node's series, and returns their fingerprints for a number of other members, or nil.
 func (s *replicaSet) addOwn(own *localSeries, req *peerpb.SelectRequest, others int) (known read.FingerprintSet) {
 	if s.query.votes.Mode != dedup.CountVotes {
-		known = own.fingerprints(req, others, s.query.account)
+		known = own.fingerprints(req, others, s.memory.account)
 		s.borrowed = int64(len(known) * (1 + others))
 	}
 	s.active = append(s.active, cursor{from: own, kept: true})
@@ -82,10 +83,10 @@ func (s *replicaSet) Next() bool {
 			if s.reducer != nil {
 				s.current, size = s.reducer.reduce(s.current)
 			}
-			return s.query.charge(size+selectedSize(s.current.Lset)) == nil
+			return s.memory.charge(size+selectedSize(s.current.Lset)) == nil
 		}
 	}
-	s.query.account.Refund(s.borrowed)
+	s.memory.account.Refund(s.borrowed)
 	s.borrowed = 0
 	return false
 }

@@ -1,10 +1,12 @@
 package read
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"math"
+	"slices"
 	"sort"
 	"sync/atomic"
 
@@ -71,11 +73,10 @@ func hasManySteps(p *fold.Plan) bool { return p.Aggregation != 0 && p.Steps >= 1
 type Judgement struct {
 	Verdicts [][]byte // for each member, one for each digest
 	Series   int
-	// Groups may be a few percent too low. It is at most 1 if the plan has few steps.
-	Groups int
+	byGroup  bool
 }
 
-// Judge compares the members' digests. Their order decides only which member evaluates a series.
+// Judge compares the digests of at least one member. Their order decides only which member evaluates a series.
 func Judge(ctx context.Context, helpers *fold.Helpers, members []Digests) (Judgement, error) {
 	out := Judgement{Verdicts: make([][]byte, len(members))}
 	total := 0
@@ -83,7 +84,8 @@ func Judge(ctx context.Context, helpers *fold.Helpers, members []Digests) (Judge
 		out.Verdicts[m] = make([]byte, all.Len())
 		total += all.Len()
 	}
-	out.Groups = countGroups(members, total)
+	largest := slices.MaxFunc(members, func(a, b Digests) int { return cmp.Compare(len(a), len(b)) })
+	out.byGroup = largest.Groups() >= groupsPerMember*len(members)
 	tasks := total/taskDigests + 1
 	// start returns the index of the first digest of each member in a task's range of hashes.
 	start := func(task int) []int {
@@ -106,7 +108,6 @@ func Judge(ctx context.Context, helpers *fold.Helpers, members []Digests) (Judge
 
 // judge merges a range of each member's digests, and returns the number of series.
 func (j *Judgement) judge(members []Digests, at, end []int) (series int64) {
-	byGroup := j.Groups >= groupsPerMember*len(members)
 	holders := make([]int, 0, len(members))
 	for ; ; series++ {
 		lowest := uint64(math.MaxUint64)
@@ -124,7 +125,7 @@ func (j *Judgement) judge(members []Digests, at, end []int) (series int64) {
 			return series
 		}
 		first, choice := holders[0], uint32(lowest)
-		if byGroup {
+		if j.byGroup {
 			choice = members[first].group(at[first])
 		}
 		chunks := members[first].chunks(at[first])
@@ -145,24 +146,23 @@ func (j *Judgement) judge(members []Digests, at, end []int) (series int64) {
 	}
 }
 
-// countGroups counts distinct groups in a bitmap, which has 32 bits for each digest.
-func countGroups(members []Digests, total int) (groups int) {
+// Groups counts the distinct groups in a bitmap, and may miss up to 2 % of them. It returns 0 if the plan has few steps or
+// no grouping.
+func (all Digests) Groups() (groups int) {
 	var seen []uint32
-	for _, all := range members {
-		for i := range all.Len() {
-			group := all.group(i)
-			if group == 0 {
-				continue
-			}
-			if seen == nil {
-				seen = make([]uint32, total)
-			}
-			word, bit := &seen[uint64(group)*uint64(total)>>32], uint32(1)<<(group%32)
-			if *word&bit == 0 {
-				*word |= bit
-				groups++
-			}
+	for i := range all.Len() {
+		group := all.group(i)
+		if group == 0 {
+			continue
+		}
+		if seen == nil {
+			seen = make([]uint32, all.Len())
+		}
+		word, bit := &seen[uint64(group)*uint64(len(seen))>>32], uint32(1)<<(group%32)
+		if *word&bit == 0 {
+			*word |= bit
+			groups++
 		}
 	}
-	return max(groups, 1)
+	return groups
 }

@@ -1,10 +1,12 @@
 package read
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -25,7 +27,7 @@ import (
 // FoldLimits bound the CPU time that folds take on a node.
 type FoldLimits struct {
 	Helpers *fold.Helpers
-	// Concurrency returns how many folds the node serves at once. Further ones are refused, because two nodes could
+	// Concurrency returns how many folds the node computes for other members at once. Further ones are refused, because two nodes could
 	// otherwise wait for each other.
 	Concurrency func() int64
 }
@@ -33,7 +35,7 @@ type FoldLimits struct {
 // LimitFolds sets the limits. Without them, each fold has one goroutine.
 func (r *Reader) LimitFolds(limits FoldLimits) { r.foldLimits.Store(&limits) }
 
-// ServedFolds returns the number of folds that are running for other members.
+// ServedFolds returns the number of folds that the node is computing for other members.
 func (r *Reader) ServedFolds() int { return int(r.folds.Load()) }
 
 func (r *Reader) helpers() *fold.Helpers {
@@ -43,12 +45,17 @@ func (r *Reader) helpers() *fold.Helpers {
 	return nil
 }
 
-// refusal converts an error after which a select may still succeed.
+// A refusedError ends a fold, after which a select may still succeed.
+type refusedError struct{ error }
+
+func (e refusedError) Unwrap() error              { return e.error }
+func (e refusedError) GRPCStatus() *status.Status { return status.New(codes.Aborted, e.Error()) }
+
 func refusal(err error) error {
 	if err == nil {
 		return nil
 	}
-	return status.Error(codes.Aborted, err.Error())
+	return refusedError{err}
 }
 
 // IsRefusal reports whether a member that has failed a fold may still answer a select.
@@ -56,11 +63,6 @@ func IsRefusal(err error) bool { return status.Code(err) == codes.Aborted }
 
 // Fold serves both rounds of a fold.
 func (r *Reader) Fold(stream grpc.BidiStreamingServer[peerpb.FoldRequest, peerpb.FoldResponse]) error {
-	running := r.folds.Add(1)
-	defer r.folds.Add(-1)
-	if limits := r.foldLimits.Load(); limits != nil && running > limits.Concurrency() {
-		return refusal(errors.New("the node serves as many folds as query_concurrency allows"))
-	}
 	first, err := stream.Recv()
 	if err != nil {
 		return err
@@ -68,34 +70,60 @@ func (r *Reader) Fold(stream grpc.BidiStreamingServer[peerpb.FoldRequest, peerpb
 	req := first.GetSelection()
 	memory := r.memory.Open(req.GetTenant())
 	defer memory.Close()
-	f := &servedFold{stream: stream, send: chargedSend(memory, stream.Send), memory: memory, lastSent: time.Now()}
+	f := &servedFold{reader: r, stream: stream, memory: memory, sendCharged: chargedSend(memory, stream.Send), lastSent: time.Now()}
 	ctx := pace.WithProgress(stream.Context(), f.keepAlive)
 	key := tsdb.Key{Tenant: req.GetTenant(), Incarnation: req.GetIncarnation()}
+	var failure error
 	provenance, err := r.withTenant(ctx, key, req.GetDeletionsRevision(), req.GetMinTime(), req.GetMaxTime(), func(q storage.ChunkQuerier) error {
-		return refusal(f.run(ctx, r, q, first))
+		failure = f.run(ctx, q, first)
+		return nil
 	})
-	if err != nil {
+	if err := cmp.Or(err, refusal(failure)); err != nil {
 		return err
 	}
 	return refusal(f.sendSelected(&peerpb.SelectResponse{Provenance: provenance}))
 }
 
-// A servedFold belongs to the goroutine of its call.
+// A servedFold is a fold for another member.
 type servedFold struct {
-	stream   grpc.BidiStreamingServer[peerpb.FoldRequest, peerpb.FoldResponse]
-	send     func(*peerpb.FoldResponse) error
-	memory   *budget.Account
-	lastSent time.Time
+	reader *Reader
+	stream grpc.BidiStreamingServer[peerpb.FoldRequest, peerpb.FoldResponse]
+	memory *budget.Account
+
+	sending     sync.Mutex
+	sendCharged func(*peerpb.FoldResponse) error
+	lastSent    time.Time
 }
 
+func (f *servedFold) send(resp *peerpb.FoldResponse) error {
+	f.sending.Lock()
+	defer f.sending.Unlock()
+	return f.sendCharged(resp)
+}
+
+// keepAlive is safe for concurrent use.
 func (f *servedFold) keepAlive() {
+	if !f.sending.TryLock() {
+		return
+	}
+	defer f.sending.Unlock()
 	if time.Since(f.lastSent) >= keepaliveInterval {
 		f.lastSent = time.Now()
-		_ = f.send(&peerpb.FoldResponse{}) // a failure recurs with the next response
+		_ = f.sendCharged(&peerpb.FoldResponse{}) // a failure recurs with the next response
 	}
 }
 
-func (f *servedFold) run(ctx context.Context, r *Reader, q storage.ChunkQuerier, first *peerpb.FoldRequest) error {
+// compute runs one round, unless the node is busy with other folds.
+func (f *servedFold) compute(round func() error) error {
+	running := f.reader.folds.Add(1)
+	defer f.reader.folds.Add(-1)
+	if limits := f.reader.foldLimits.Load(); limits != nil && running > limits.Concurrency() {
+		return errors.New("the node computes as many folds as query_concurrency allows")
+	}
+	return round()
+}
+
+func (f *servedFold) run(ctx context.Context, q storage.ChunkQuerier, first *peerpb.FoldRequest) error {
 	plan, err := planOf(first.GetPlan())
 	if err != nil {
 		return err
@@ -104,12 +132,16 @@ func (f *servedFold) run(ctx context.Context, r *Reader, q storage.ChunkQuerier,
 	if err != nil {
 		return err
 	}
-	share, err := r.NewShare(ctx, q, first.GetSelection(), ms, f.memory)
+	share, err := f.reader.NewShare(ctx, q, first.GetSelection(), ms, f.memory)
 	if err != nil {
 		return err
 	}
 	defer share.Close()
-	digests, err := share.Digests(ctx, &plan)
+	var digests Digests
+	err = f.compute(func() (err error) {
+		digests, err = share.Digests(ctx, &plan)
+		return err
+	})
 	if err != nil {
 		return err
 	}
@@ -123,7 +155,10 @@ func (f *servedFold) run(ctx context.Context, r *Reader, q storage.ChunkQuerier,
 	if err := f.memory.Charge(int64(len(second.Verdicts) + len(second.Known))); err != nil {
 		return err
 	}
-	if err := f.sendResults(ctx, share, plan, second.Verdicts, first.GetPlan().GetCounterFunction()); err != nil {
+	err = f.compute(func() error {
+		return f.sendResults(ctx, share, plan, second.Verdicts, first.GetPlan().GetCounterFunction())
+	})
+	if err != nil {
 		return err
 	}
 	differing, err := share.Differing(ctx, second.Verdicts, f.memory)

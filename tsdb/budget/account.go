@@ -57,7 +57,8 @@ func (m *Memory) OpenParameters(tenant string) *Account {
 	return &Account{memory: m, tenant: tenant, kind: requestParameters}
 }
 
-// Part returns an account for one step of the read. It charges a, and closing it refunds the charges.
+// Part returns an account for one step of the read. It charges a, and closing it refunds the charges. It shares the
+// spill file of a.
 func (a *Account) Part() *Account { return &Account{parent: a} }
 
 // Charge adds n bytes that the read is about to use. Any error wraps ErrMemory.
@@ -116,6 +117,9 @@ func (a *Account) Borrow(n int64) bool {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	if !a.closed && !a.parent.Borrow(n) {
+		return false
+	}
 	if m := a.memory; !m.unlimited() && !a.closed {
 		m.mu.Lock()
 		defer m.mu.Unlock()

@@ -47,6 +47,9 @@ func (m *Memory) Spilled() int64 { return m.spilled.Load() }
 // If not, it counts them as kept in the heap, and the caller charges them. A read keeps
 // memory.QueryChunks in the heap, so that most reads never create the file.
 func (a *Account) ShouldSpill(n int) bool {
+	if a != nil && a.parent != nil {
+		return a.parent.ShouldSpill(n)
+	}
 	if a == nil || a.memory.unlimited() || a.memory.spill.Dir == "" {
 		return false
 	}
@@ -64,6 +67,9 @@ func (a *Account) ShouldSpill(n int) bool {
 // until the account is closed. Spill returns nil if the disk has no space or fails, or if the file
 // has reached memory.SpillFile; the caller then keeps the data in the heap.
 func (a *Account) Spill(data []byte) []byte {
+	if a.parent != nil {
+		return a.parent.Spill(data)
+	}
 	s := &a.spill
 	s.mu.Lock()
 	defer s.mu.Unlock()

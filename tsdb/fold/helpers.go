@@ -32,7 +32,7 @@ func (h *Helpers) start() bool {
 }
 
 // Run splits n indexes into tasks of the given size, runs them in the caller's goroutine and in idle helpers, and returns
-// the first error. Only the caller's goroutine calls newWorker, once for each goroutine, and reports progress.
+// the first error. The caller's goroutine calls newWorker once for each goroutine. All of them report progress.
 func (h *Helpers) Run(ctx context.Context, n, size int, newWorker func() Task) error {
 	if n == 0 {
 		return nil
@@ -56,7 +56,6 @@ func (h *Helpers) Run(ctx context.Context, n, size int, newWorker func() Task) e
 			})
 		}
 		more = q.runNext(ctx, own)
-		pace.Progress(ctx)
 	}
 	helpers.Wait()
 	return context.Cause(ctx)
@@ -87,5 +86,6 @@ func (q *taskQueue) runNext(ctx context.Context, task Task) bool {
 	if err != nil {
 		q.fail(err)
 	}
+	pace.Progress(ctx)
 	return err == nil
 }

@@ -75,11 +75,17 @@ func (p *Plan) covered(t int64) (from, to int64) {
 	return to - p.Length + 1, to
 }
 
-// Samples estimates how many samples of one series the windows cover.
-func (p *Plan) Samples() int64 {
+// samples estimates how often the evaluation of one series reads a sample.
+func (p *Plan) samples() int64 {
 	const scrapeMs = 30_000
-	return (p.Length + int64(p.Steps-1)*min(p.Interval, p.Length)) / scrapeMs
+	perStep := p.Length
+	if p.Function == "" || p.isCounter() { // they read only the ends of a window
+		perStep = min(p.Interval, p.Length)
+	}
+	return p.Length/scrapeMs + int64(p.Steps-1)*(perStep/1000)/(scrapeMs/1000)
 }
+
+func (p *Plan) isCounter() bool { return p.Function == "rate" || p.Function == "increase" }
 
 // GroupKey returns the engine's key of a series' group. It uses the buffer as scratch space.
 func (p *Plan) GroupKey(ls labels.Labels, buffer *[]byte) (key uint64) {

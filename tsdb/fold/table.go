@@ -63,7 +63,7 @@ func (t *Table) evaluate(ctx context.Context, helpers *Helpers, n int, newSource
 	scratch := t.memory.Part()
 	defer scratch.Close()
 	var workers []*worker
-	size := int(max(taskPoints/(t.Samples()+int64(t.Steps)+seriesPoints), 1))
+	size := int(max(taskPoints/(t.samples()+int64(t.Steps)+seriesPoints), 1))
 	err := helpers.Run(ctx, n, size, func() Task {
 		w := &worker{table: t, source: newSource(), isRanked: isRanked, evaluator: newEvaluator(&t.Plan, scratch), own: newGroups(&t.Plan, scratch)}
 		workers = append(workers, w)
