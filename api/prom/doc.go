@@ -25,6 +25,9 @@
 // (read.FingerprintSet). The other members read all matching series, but send only the chunks that the
 // querying node does not have.
 //
+// An aggregation of a selector is folded in one pass (folded.go). The members divide a large selector
+// among them, and send their partial results (memberfold.go).
+//
 // Replicas agree on every sample that was acknowledged once. If a sender wrote two values for one
 // timestamp, every node returns the same value. If each replica has only one of the values, the
 // value on more replicas wins (package dedup). Otherwise the greater bit pattern wins, and any value

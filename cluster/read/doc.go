@@ -4,4 +4,6 @@
 // Series travel in label order, with their chunks as stored. A response ends with its provenance: the
 // stores that were read, and the time ranges in which they may have lost samples. A response without
 // it is incomplete.
+//
+// In a fold, members evaluate the series on which they agree, and only the others travel (share.go).
 package read
