@@ -87,6 +87,7 @@ type cluster struct {
 	disks        disks
 	bucketFaults apitest.BucketFaults
 	blips        blips
+	folds        foldWatch
 	alerts       *alertWatch   // nil without a monitor
 	gateway      *storeGateway // nil without settings.thanos
 	// droppable is the latest time before which a full disk may have caused a drop, in Unix
@@ -139,6 +140,7 @@ func simulate(t *testing.T, s settings, size int, test func(c *cluster)) {
 		c := &cluster{settings: s, World: testkit.WorldOf(t), journal: j, t: t, limits: oslimit.New()}
 		c.factors = map[string]int8{"default": 3, "pair": 2}
 		c.unrepaired, c.watches = map[string]bool{}, map[string]*ruleWatch{}
+		c.folds.started = make(chan struct{}, 1)
 		c.limits.FakeFree = c.disks.freeBytes
 		j.begin(t)
 		if s.ruleInterval > 0 {
@@ -193,6 +195,7 @@ func (c *cluster) newNode() *node {
 		TenantHeader: "THANOS-TENANT", StoreTLS: server.StoreTLS{Mode: "off"}, Version: "life", Timing: c.timing,
 		Summaries:      prom.SummaryLimits{MinSegment: 15 * time.Minute}, // caches the summaries of even a few samples
 		FoldsAll:       true,
+		FoldsOnMembers: c.added%3 != 0,
 		ChunkFileBytes: 128 << 10, ProcessLimits: c.limits,
 		Bucket: bucketIn(c.bucket()), WrapBucket: c.wrapBucket,
 	}}
@@ -235,6 +238,7 @@ func (c *cluster) start(n *node) {
 	c.locked(func() { n.run, n.end, n.done = run, end, done })
 	go func() { done <- run.Run(ctx) }()
 	c.setFault(faultDown, false, n)
+	c.folds.noteStart()
 }
 
 // stop shuts a node down gracefully, like SIGTERM. It does nothing if the node is not running.

@@ -13,6 +13,8 @@
 //
 // The nodes merge their local blocks into four and eight hours. A run of several days fails without such a merge.
 //
+// The nodes fold even the smallest selectors. Two of three nodes divide their folds among the members.
+//
 // A simulated Compactor merges adjacent and overlapping blocks in the bucket, marks them and deletes
 // them later. Up to half of the nodes read the bucket through the test kit's Store Gateway.
 // The flag -history, or else the seed, chooses the setting history:
@@ -94,6 +96,9 @@
 //     have destroyed; a loss names only tenants that it can affect, and ends within 15 minutes;
 //     only a full disk causes a drop; no valid sample is refused; no node logs more than 2,000
 //     lines per hour; complete label lookups have every name and value of the range's series.
+//   - at random times, soon after a node starts, and after conflicting values, power cuts and recoveries: a folded
+//     range or instant query has the engine's values, warnings and completeness. A run fails unless it has compared
+//     a fold on the members.
 //   - after each export of the tenant with imports, which is repeated into one directory at random times and through
 //     random nodes: the directory has every acknowledged sample once, except in skipped ranges, and no fewer samples
 //     than before, unless the test has removed a block.
@@ -169,7 +174,8 @@
 //
 // In make mutations, TestSabotageIsCaught breaks quorum counting, repair, uploads, the warning about
 // dropped blocks, early compaction, the check of the gateway's blocks, the claim on the bucket, the search for missing
-// blocks, the takeover of rule groups, the status of links, label lookups and exports in turn, and expects the matching check to fail.
+// blocks, the takeover of rule groups, the status of links, label lookups, exports and the comparison of hashes in a fold
+// in turn, and expects the matching check to fail.
 // TestSabotagedAlertingIsCaught does the same for the checks of alerts and of the calm mode,
 // TestTheModelNeedsEachRule for the rules that the model in cluster/health checks, and
 // TestEachSafeguardHasATest for the safeguards of sweeps and of the read index.

@@ -101,6 +101,8 @@ func TestLife(t *testing.T) {
 		defer stopQueries()
 		exports, stopExports := c.exportContinuously(c.tenants[1], rand.New(rand.NewPCG(*seedFlag, 6)))
 		defer stopExports()
+		stopFolds := c.compareFoldsContinuously(rand.New(rand.NewPCG(*seedFlag, 7)))
+		defer stopFolds()
 		x := &chaos{cluster: c, random: rand.New(rand.NewPCG(*seedFlag, 0)), longest: time.Hour, pause: time.Hour, deletesSeries: slices.Contains(names, "series")}
 		var first gauges
 		if *daysFlag == 0 {
@@ -145,6 +147,7 @@ func TestLife(t *testing.T) {
 		c.awaitHistory(c.tenants...)
 		stopExports()
 		exports.finish(c.historyNode())
+		stopFolds()
 		queries := stopQueries() // the blocks that they have read stay open for a while, which is no leak
 		if *daysFlag > 1 {
 			last := c.measure()
@@ -155,6 +158,7 @@ func TestLife(t *testing.T) {
 		}
 		c.stopMonitor()
 		c.checkRuleCoverage()
+		c.checkFoldCoverage()
 		if queries.checked < queries.all/2 {
 			c.fail("only %d of %d query results were complete or had a justified warning", queries.checked, queries.all)
 		}

@@ -234,6 +234,7 @@ func (c *cluster) sendConflictsToAll(t *tenant) {
 	for _, n := range c.nodes {
 		_ = t.read(n, time.Hour) // A wrong result fails the test.
 	}
+	t.compareRecentFolds()
 	c.sleep(c.scrape)
 }
 

@@ -85,10 +85,11 @@ func (t *tenant) read(n *node, span time.Duration) error {
 	return nil
 }
 
-// readAll reads every tenant's last day once, so that a wrong result fails the test.
+// readAll reads every tenant's last day once and compares a fold, so that a wrong result fails the test.
 func (c *cluster) readAll(n *node) {
 	for _, t := range c.tenants {
 		_ = t.read(n, day)
+		t.compareFold(n, sumsQuery, time.Now(), maxLateness)
 	}
 	c.stopIfFailed()
 }

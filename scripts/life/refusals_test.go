@@ -57,6 +57,7 @@ func (x *chaos) sendConflicts() {
 		}
 		x.sleep(time.Second)
 	}
+	t.compareRecentFolds()
 	x.readAll(n)
 	switch other := pick(x, x.except(n)); x.random.IntN(3) {
 	case 0:

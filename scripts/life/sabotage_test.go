@@ -70,6 +70,10 @@ func TestSabotageIsCaught(t *testing.T) {
 			"api/prom/resultcache/entry.go", "if first <= maxt && mint <= last {", "if e.Summaries == nil && first <= maxt && mint <= last {",
 			"none", "FAILED: a result from the summaries of n. differs",
 		},
+		"a fold ignores a differing hash": {
+			"cluster/read/digests.go", "agree = agree && members[m].chunks(at[m]) == chunks", "_ = m",
+			strings.Repeat("conflict,stop,", 3) + "conflict", "FAILED: a folded result from n. differs",
+		},
 		"the shortest keep applies instead of the first match": {
 			"cluster/state/seriesretention.go", "if earlier.GetKeepMs() <= entries[i].GetKeepMs() ||", "if true ||",
 			"keep", "FAILED: .* differs from the ledger: .* acknowledged samples",
