@@ -18,6 +18,7 @@ import (
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/ship/merge"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/dedup"
 	"github.com/muster-metrics/muster/tsdb/exported"
 )
@@ -290,8 +291,8 @@ func (s *Shipper) ownBlock(ctx context.Context, dir string, src layout.Source, j
 }
 
 // wholeBlock returns a local block for upload as it is, which needs no disk space. A block with labels
-// that must be renamed or marked, or with deleted samples or label strings, is copied instead, and so is a part
-// of a longer block, using the disk's reserve if necessary.
+// that must be renamed or marked, or with deleted samples or label strings, is copied instead, and so is a packed
+// block or a part of a longer one, using the disk's reserve if necessary.
 func (s *Shipper) wholeBlock(ctx context.Context, dir string, src layout.Source, j job, in input) (built, error) {
 	b, err := s.open(ctx, src, in.ID)
 	if err != nil {
@@ -303,7 +304,7 @@ func (s *Shipper) wholeBlock(ctx context.Context, dir string, src layout.Source,
 	if err = errors.Join(err, searchErr, b.Close()); err != nil || collides || !found.IsEmpty() {
 		return s.merge(ctx, dir, j, []input{in}, pass{})
 	}
-	if in.Longer {
+	if in.Longer || blockdir.IsPacked(b.Dir) {
 		part, err := s.merge(ctx, dir, j, []input{in}, pass{})
 		if err != nil {
 			return built{}, partCopyError{err, layout.PartOf(b.Block)}

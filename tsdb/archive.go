@@ -269,6 +269,9 @@ func (d *DB) AddBlock(key Key, write func(dir string) (promtsdb.BlockMeta, error
 	id := ulid.Make()
 	dir := filepath.Join(t.archive.dir, id.String()+".new"+durable.RemovedSuffix)
 	meta, err := blockdir.Write(dir, id, write)
+	if err == nil && meta.Stats.NumSamples > 0 {
+		dir, meta = d.packAdded(dir, meta)
+	}
 	t.erasure.adding.RLock()
 	defer t.erasure.adding.RUnlock()
 	kept := meta.Stats.NumSamples > 0
@@ -285,7 +288,7 @@ func (d *DB) AddBlock(key Key, write func(dir string) (promtsdb.BlockMeta, error
 		err = t.listArchived(spanOf(meta))
 	}
 	if errors.Is(err, errArchiveSync) { // a retry would find the samples, and take them for durable
-		err = errors.Join(err, t.archive.remove(func(b blockSpan) bool { return b.id == id }))
+		err = errors.Join(err, t.archive.remove(func(b blockSpan) bool { return b.id == meta.ULID }))
 	}
 	if err = errors.Join(err, os.RemoveAll(dir)); err != nil {
 		return fmt.Errorf("add a block to %s: %w", key, err)

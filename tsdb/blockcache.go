@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/storage"
-	promtsdb "github.com/prometheus/prometheus/tsdb"
 
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/oslimit"
@@ -43,7 +42,7 @@ type BlockCache struct {
 type openBlock struct {
 	dir   string
 	files int64
-	open  func() (*promtsdb.Block, error) // opens the block on the first call and caches the result
+	open  func() (blockdir.Files, error) // opens the block on the first call and caches the result
 
 	readers  int
 	lastRead time.Time // time at which the last reader finished
@@ -115,7 +114,7 @@ func (c *BlockCache) add(dir string, files int64) (*openBlock, error) {
 	}
 	c.files += files
 	b := &openBlock{dir: dir, files: files, readers: 1}
-	b.open = sync.OnceValues(func() (*promtsdb.Block, error) {
+	b.open = sync.OnceValues(func() (blockdir.Files, error) {
 		c.limits.Add(files)
 		return blockdir.OpenFiles(dir, keepRaw)
 	})

@@ -2,6 +2,7 @@ package tsdb
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 
@@ -14,14 +15,23 @@ import (
 	"github.com/prometheus/prometheus/tsdb/index"
 
 	"github.com/muster-metrics/muster/tsdb/blockdir"
+	"github.com/muster-metrics/muster/tsdb/packed"
 	"github.com/muster-metrics/muster/tsdb/vote"
 )
 
 // queryBlock returns a querier for a finished block. If the block's data cannot be decoded, the
 // query fails and the owner is notified. The TSDB verifies checksums only when it reads the data.
-func (c *BlockCache) queryBlock(b *promtsdb.Block, mint, maxt int64, owner *tenant) (storage.ChunkQuerier, error) {
-	checked := checkedBlock{b, owner, &c.hashes}
+func (c *BlockCache) queryBlock(b blockdir.Files, mint, maxt int64, owner *tenant) (storage.ChunkQuerier, error) {
+	checked := checkedBlock{b, b, owner, &c.hashes}
+	packedBlock, isPacked := b.(*packed.Block)
+	if isPacked {
+		checked.BlockReader = packedBlock.Within(mint, maxt)
+	}
 	q, err := promtsdb.NewBlockChunkQuerier(checked, mint, maxt)
+	if err == nil && isPacked {
+		checked.BlockReader = packedBlock.SpansWithin(mint, maxt)
+		q, err = newPackedQuerier(q, checked, mint, maxt)
+	}
 	switch {
 	case err != nil:
 		return nil, err
@@ -33,11 +43,34 @@ func (c *BlockCache) queryBlock(b *promtsdb.Block, mint, maxt int64, owner *tena
 	return plainQuerier{q, b, checked}, nil
 }
 
+// packedQuerier returns the original chunks of a packed block, unless a Select accepts spans.
+type packedQuerier struct {
+	storage.ChunkQuerier
+	spans storage.ChunkQuerier
+}
+
+func newPackedQuerier(original storage.ChunkQuerier, spans promtsdb.BlockReader, mint, maxt int64) (storage.ChunkQuerier, error) {
+	q, err := promtsdb.NewBlockChunkQuerier(spans, mint, maxt)
+	if err != nil {
+		return nil, errors.Join(err, original.Close())
+	}
+	return packedQuerier{original, q}, nil
+}
+
+func (q packedQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.ChunkSeriesSet {
+	if hints != nil && hints.DisableTrimming && hints.Func == AsSpans {
+		return q.spans.Select(ctx, sorted, hints, ms...)
+	}
+	return q.ChunkQuerier.Select(ctx, sorted, hints, ms...)
+}
+
+func (q packedQuerier) Close() error { return errors.Join(q.ChunkQuerier.Close(), q.spans.Close()) }
+
 // plainQuerier is the querier of a block without rulings, whose chunks may also be read directly.
 type plainQuerier struct {
 	storage.ChunkQuerier
-	block  *promtsdb.Block
-	reader promtsdb.BlockReader // the block, with the querier's reports of damage
+	block  blockdir.Files
+	reader promtsdb.BlockReader // has the same chunks as a Select with AsSpans
 }
 
 // plainBlock returns the block of a querier, or nil if it must be read through the querier.
@@ -46,30 +79,36 @@ func plainBlock(q storage.ChunkQuerier) *promtsdb.Block {
 		q = cached.ChunkQuerier
 	}
 	if plain, ok := q.(plainQuerier); ok && plain.block.Meta().Stats.NumTombstones == 0 {
-		return plain.block
+		block, _ := plain.block.(*promtsdb.Block)
+		return block
 	}
 	return nil
 }
 
 type checkedBlock struct {
-	*promtsdb.Block
-	owner  *tenant
-	hashes *hashIndexes
+	promtsdb.BlockReader // the files, or a view of them
+	files                blockdir.Files
+	owner                *tenant
+	hashes               *hashIndexes
 }
 
 func (b checkedBlock) Index() (promtsdb.IndexReader, error) {
-	ix, err := blockdir.IndexOf(b.Block)
+	open := b.BlockReader.Index
+	if plain, ok := b.BlockReader.(*promtsdb.Block); ok {
+		open = func() (promtsdb.IndexReader, error) { return blockdir.IndexOf(plain) }
+	}
+	ix, err := open()
 	return checkedIndex{ix, b, &knownPostings{}}, err
 }
 
 func (b checkedBlock) Chunks() (promtsdb.ChunkReader, error) {
-	c, err := b.Block.Chunks()
+	c, err := b.BlockReader.Chunks()
 	return checkedChunks{c, b}, err
 }
 
 func (b checkedBlock) report(err error) {
 	if err != nil {
-		b.owner.readFailed(b.Dir())
+		b.owner.readFailed(b.files.Dir())
 	}
 }
 
@@ -87,7 +126,7 @@ func (x checkedIndex) filtered(ctx context.Context, all index.Postings) index.Po
 	if !ok {
 		return all
 	}
-	hashes, err := x.block.hashes.load(ctx, x.block.Dir(), x.IndexReader)
+	hashes, err := x.block.hashes.load(ctx, x.block.files.Dir(), x.IndexReader)
 	if err != nil {
 		return all
 	}
@@ -181,8 +220,8 @@ func (k *knownPostings) read(ctx context.Context, ix promtsdb.IndexReader, name,
 }
 
 // IsMapped reports whether the data of a chunk that was read with AsStored is in a block's
-// memory-mapped file rather than in the heap. Only such chunks keep their reference.
-func IsMapped(m chunks.Meta) bool { return m.Ref != 0 }
+// memory-mapped file rather than in the heap. Chunks of the head have no reference.
+func IsMapped(m chunks.Meta) bool { return m.Ref != 0 && packed.IsInFile(m) }
 
 type checkedChunks struct {
 	promtsdb.ChunkReader

@@ -35,6 +35,8 @@ type Config struct {
 	// MayMerge reports whether Run may merge archived blocks. If it is nil, Run merges none.
 	MayMerge func() bool
 	Merges   MergeSchedule
+	// MayPack reports whether old blocks may be packed, which releases before cluster version 11 cannot read. It may be nil.
+	MayPack func() bool
 	// MayJournal reports whether appends may become durable through the journal, which releases before
 	// cluster version 11 do not replay. Otherwise, or if it is nil, each tenant fsyncs its own logs.
 	MayJournal func() bool

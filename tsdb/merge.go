@@ -76,10 +76,13 @@ func (t *tenant) merge(ctx context.Context, group concat.Group) error {
 	cfg := &t.d.cfg
 	began := time.Now()
 	defer func() { t.d.met.mergeSeconds.Add(time.Since(began).Seconds()) }()
-	note := mergeNote{Output: group.NewID(), Inputs: group.IDs()}
+	note, isPacked := mergeNote{Output: group.NewID(), Inputs: group.IDs()}, cfg.mayPack()
+	if isPacked {
+		note.Output = withPackedMark(note.Output)
+	}
 	tmp := filepath.Join(t.archive.dir, note.Output.String()+".new"+durable.RemovedSuffix)
 	defer os.RemoveAll(tmp)
-	output, err := t.writeMerged(ctx, group, tmp)
+	output, err := t.writeMerged(ctx, group, concat.Output{Dir: tmp, IsPacked: isPacked})
 	if err != nil {
 		return err
 	}
@@ -104,7 +107,7 @@ func (t *tenant) merge(ctx context.Context, group concat.Group) error {
 	}
 	t.d.met.merges.Inc()
 	t.d.met.mergedBlocks.Add(float64(len(group)))
-	cfg.Log.Info("merged local blocks", "tenant", t.key.Tenant, "block", output.id.String(), "inputs", len(group), "mint", output.mint, "maxt", output.maxt)
+	cfg.Log.Info("merged local blocks", "tenant", t.key.Tenant, "block", output.id.String(), "inputs", len(group), "packed", isPacked, "mint", output.mint, "maxt", output.maxt)
 	return nil
 }
 
@@ -114,15 +117,24 @@ func (d *DB) addDuplicateBytes(bytes int64) {
 	d.duplicateBytes += bytes
 }
 
-// writeMerged verifies the inputs, quarantining a damaged one, and writes the output to dir.
-func (t *tenant) writeMerged(ctx context.Context, group concat.Group, dir string) (blockSpan, error) {
+// writeMerged verifies the inputs, quarantining a damaged one, and writes the output.
+func (t *tenant) writeMerged(ctx context.Context, group concat.Group, o concat.Output) (blockSpan, error) {
 	cfg := &t.d.cfg
 	cost := group.Cost()
-	segment := min(cmp.Or(cfg.ChunkFileBytes, blockSegment), cost.Bytes)
 	cfg.Limits.Add(cost.Files)
 	defer cfg.Limits.Add(-cost.Files)
-	// Writing an index needs temporary files of about twice its size.
-	if err := t.checkMerge(cost.Bytes + 2*cost.IndexBytes + segment); err != nil {
+	o.SegmentBytes = min(cmp.Or(cfg.ChunkFileBytes, blockSegment), cost.Bytes)
+	stored, temporary := cost.Bytes-cost.SavedBytes, 2*cost.IndexBytes // writing an index needs files of twice its size
+	check, needed := t.checkMerge, cost.Bytes+temporary+o.SegmentBytes
+	if o.IsPacked {
+		needed = stored + temporary
+	}
+	if o.IsPacked && len(group) == 1 {
+		check, needed = t.checkPacking, stored/packingGain+cost.IndexBytes+temporary
+		t.d.addDuplicateBytes(stored + temporary)
+		defer t.d.addDuplicateBytes(-stored - temporary)
+	}
+	if err := check(needed); err != nil {
 		return blockSpan{}, err
 	}
 	for _, in := range group {
@@ -131,19 +143,24 @@ func (t *tenant) writeMerged(ctx context.Context, group concat.Group, dir string
 			return blockSpan{}, fmt.Errorf("check block %s: %w", in.ULID, err)
 		}
 	}
-	meta, err := group.Write(ctx, dir, segment, func() error { return t.checkMerge(0) })
+	o.Proceed = func() error { return check(0) }
+	meta, err := group.Write(ctx, o)
 	if err != nil {
 		return blockSpan{}, fmt.Errorf("merge blocks %v: %w", group.IDs(), err)
 	}
+	t.d.met.countPacked(meta)
 	return spanOf(meta), nil
+}
+
+func (t *tenant) isGone() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.gone
 }
 
 // checkMerge returns an error unless a merge may continue and write the given number of bytes without causing a drop.
 func (t *tenant) checkMerge(bytes int64) error {
-	t.mu.Lock()
-	gone := t.gone
-	t.mu.Unlock()
-	if gone {
+	if t.isGone() {
 		return ErrMergeDeferred
 	}
 	if space := t.d.Space(); space.Spare() < bytes || !space.FitsTemporary(bytes) {

@@ -13,6 +13,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb/concat"
 	"github.com/muster-metrics/muster/tsdb/memory"
 	"github.com/muster-metrics/muster/tsdb/pace"
+	"github.com/muster-metrics/muster/tsdb/packed"
 )
 
 // MergeSchedule selects the archived blocks that are merged. Only tests change its defaults.
@@ -115,6 +116,9 @@ func (t *tenant) mergeDue(ctx context.Context) (failure error) {
 		again = false
 		for _, blocks := range t.duePeriods(now) {
 			key := hashOfIDs(blocks)
+			if t.d.cfg.mayPack() { // which gives paused periods more to do
+				key++
+			}
 			if _, paused := s.paused[key]; paused || !t.mayReplace(blocks) {
 				continue
 			}
@@ -122,9 +126,9 @@ func (t *tenant) mergeDue(ctx context.Context) (failure error) {
 			switch {
 			case ctx.Err() != nil, errors.Is(err, ErrMergeDeferred):
 				return failure
-			case errors.Is(err, errMergeSpace):
+			case errors.Is(err, errMergeSpace) && !merged:
 				s.pause(key, now.Add(mergeRetry))
-			case err != nil && !t.archive.hasAll(blocks): // an input may have expired, or was dropped or quarantined
+			case err != nil && !t.archive.hasAll(blocks): // an input was replaced, has expired, or was dropped or quarantined
 				again = true
 			case err != nil:
 				s.pause(key, now.Add(mergeRetry))
@@ -139,7 +143,8 @@ func (t *tenant) mergeDue(ctx context.Context) (failure error) {
 	return failure
 }
 
-// duePeriods returns the unexpired blocks of each due period that has several, newest period first.
+// duePeriods returns the unexpired blocks of each due period that has several, and each other block that may need packing.
+// The newest come first.
 func (t *tenant) duePeriods(now time.Time) (due [][]blockSpan) {
 	t.mu.Lock()
 	retention := t.settings.Retention
@@ -149,10 +154,12 @@ func (t *tenant) duePeriods(now time.Time) (due [][]blockSpan) {
 	for _, b := range t.archive.filter(func(b blockSpan) bool { return !isExpired(b) }) {
 		if p, ok := t.d.cfg.Merges.periodOf(b, now, retention); ok {
 			periods[p] = append(periods[p], b)
+		} else if t.d.cfg.needsPacking(b) {
+			due = append(due, []blockSpan{b})
 		}
 	}
 	for _, blocks := range periods {
-		if len(blocks) > 1 {
+		if len(blocks) > 1 || t.d.cfg.needsPacking(blocks[0]) {
 			due = append(due, blocks)
 		}
 	}
@@ -186,8 +193,18 @@ func (t *tenant) mergePeriod(ctx context.Context, blocks []blockSpan) (merged bo
 		}
 		inputs = append(inputs, in)
 	}
-	var spaceErr error
-	for _, group := range concat.Plan(inputs, t.d.cfg.mergeLimits()) {
+	limits := t.d.cfg.mergeLimits()
+	merged, err = t.mergeGroups(ctx, concat.Plan(inputs, limits))
+	if merged || !t.d.cfg.mayPack() || err != nil && !errors.Is(err, errMergeSpace) {
+		return merged, err
+	}
+	merged, packErr := t.mergeGroups(ctx, concat.PlanPacking(inputs, limits)) // that may also make room for the merge
+	return merged, cmp.Or(packErr, err)
+}
+
+// mergeGroups reports whether it has merged any group.
+func (t *tenant) mergeGroups(ctx context.Context, plan []concat.Group) (merged bool, spaceErr error) {
+	for _, group := range plan {
 		if t.merges.erasureWaits.Load() {
 			return merged, ErrMergeDeferred
 		}
@@ -205,6 +222,9 @@ func (t *tenant) mergePeriod(ctx context.Context, blocks []blockSpan) (merged bo
 
 func (c *Config) mergeLimits() concat.Limits {
 	limits := concat.Limits{Bytes: maxMergedBytes, HeapBytes: memory.LocalMerge.Of(cmp.Or(c.MemoryBudget, 8<<30))}
+	if c.mayPack() {
+		limits.HeapBytes -= min(packed.WriterBytes, limits.HeapBytes/2)
+	}
 	if c.MaxBytes > 0 { // a block is dropped as a whole
 		limits.Bytes = min(limits.Bytes, c.MaxBytes/10)
 	}

@@ -24,6 +24,7 @@ type metrics struct {
 
 	evictedSeries, evictions, evictionFailures, evictionSeconds prometheus.Counter
 
+	packedBytes, unpackedBytes                        prometheus.Counter
 	merges, mergedBlocks, mergeFailures, mergeSeconds prometheus.Counter
 }
 
@@ -53,6 +54,8 @@ func newMetrics(reg prometheus.Registerer, d *DB) *metrics {
 	m.droppedBlocks = counter("muster_tsdb_dropped_blocks_total", "Blocks deleted early because the disk was nearly full or the size limit was exceeded.")
 	m.droppedBytes = counter("muster_tsdb_dropped_bytes_total", "Size of the blocks that were deleted early for disk space.")
 	m.merges = counter("muster_tsdb_merges_total", "Merges of old local blocks into one longer block.")
+	m.packedBytes = counter("muster_tsdb_packed_bytes_total", "Plain bytes of the chunks that were written to packed blocks.")
+	m.unpackedBytes = counter("muster_tsdb_unpackable_bytes_total", "Bytes of float chunks that packed blocks have kept as they are.")
 	m.mergedBlocks = counter("muster_tsdb_merged_blocks_total", "Local blocks that merges have replaced.")
 	m.mergeFailures = counter("muster_tsdb_merge_failures_total", "Failures to merge a tenant's local blocks, which stay readable.")
 	m.mergeSeconds = counter("muster_tsdb_merge_seconds_total", "Total time spent merging local blocks, including pauses, in seconds.")

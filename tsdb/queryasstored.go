@@ -17,7 +17,13 @@ import (
 // reading them.
 const AsStored = "muster_as_stored"
 
-func wantsStored(hints *storage.SelectHints) bool { return hints != nil && hints.Func == AsStored }
+// AsSpans is like AsStored, but a packed block may return a packed.Span in place of several chunks. It is for callers that
+// only compare chunks and read their samples.
+const AsSpans = "muster_as_spans"
+
+func wantsStored(hints *storage.SelectHints) bool {
+	return hints != nil && (hints.Func == AsStored || hints.Func == AsSpans)
+}
 
 // mergeChunks merges several queriers into one that deduplicates identical chunks and hides
 // outvoted values.
@@ -63,6 +69,10 @@ type mergedQuerier struct {
 
 func (q mergedQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.ChunkSeriesSet {
 	if wantsStored(hints) {
+		if slices.ContainsFunc(q.parts, hasRulings) { // they apply to the original chunks
+			original := *hints
+			original.Func, hints = AsStored, &original
+		}
 		return storage.NewMergeChunkQuerier(q.parts, nil, q.concatenate).Select(ctx, sorted, hints, ms...)
 	}
 	return q.ChunkQuerier.Select(ctx, sorted, hints, ms...)

@@ -16,7 +16,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
-// A Scan has the same chunks as a Select with AsStored, but neither sorts nor merges the series. It has one entry for a
+// A Scan has the same chunks as a Select with AsSpans, but neither sorts nor merges the series. It has one entry for a
 // series in the head, and one for the series in each block. Several goroutines can read the entries, in any order and
 // repeatedly. An entry of the head may then have gained samples.
 type Scan struct {
@@ -48,7 +48,7 @@ func NewScan(ctx context.Context, q storage.ChunkQuerier, period dedup.Period, m
 		return nil, err
 	}
 	s := &Scan{period: period}
-	hints := &storage.SelectHints{Start: period.MinTime, End: period.MaxTime, DisableTrimming: true, Func: AsStored}
+	hints := &storage.SelectHints{Start: period.MinTime, End: period.MaxTime, DisableTrimming: true, Func: AsSpans}
 	lookup := scanLookup{scan: s, hints: hints, matchers: ms, memory: memory}
 	for _, part := range partsOf(q, ms) {
 		if err := lookup.add(ctx, part); err != nil {

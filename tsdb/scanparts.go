@@ -25,8 +25,8 @@ type scanLookup struct {
 
 // add adds the series of a querier. It keeps only their references, unless deletions or rulings change their chunks.
 func (l scanLookup) add(ctx context.Context, q storage.ChunkQuerier) error {
-	if plainBlock(q) != nil {
-		return l.addBlock(ctx, q.(plainQuerier).reader)
+	if plain, ok := q.(plainQuerier); ok && plain.block.Meta().Stats.NumTombstones == 0 {
+		return l.addBlock(ctx, plain.reader)
 	}
 	set := q.Select(ctx, false, l.hints, l.matchers...)
 	stored, ok := set.(*storedSet)

@@ -208,16 +208,16 @@ func (s *bucketSeries) next() *dedup.Series {
 func (q *query) keepBucketChunks() func([]history.Chunk) ([]history.Chunk, bool) {
 	store, all := dedup.ChunkStore{Account: q.account}, []dedup.Chunk(nil)
 	return func(received []history.Chunk) ([]history.Chunk, bool) {
-		if all = store.Pack(appendBucketChunks(all[:0], received)); len(all) == 0 || all[0].Encoding != dedup.EncPacked {
+		if all = store.Pack(appendBucketChunks(all[:0], received)); len(all) == 0 || all[0].Encoding != dedup.EncSpilled {
 			return received, true
 		}
-		return []history.Chunk{{MinTime: all[0].MinTime, MaxTime: all[0].MaxTime, Encoding: dedup.EncPacked, Data: all[0].Data}}, false
+		return []history.Chunk{{MinTime: all[0].MinTime, MaxTime: all[0].MaxTime, Encoding: dedup.EncSpilled, Data: all[0].Data}}, false
 	}
 }
 
 func appendBucketChunks(all []dedup.Chunk, more []history.Chunk) []dedup.Chunk {
 	for _, c := range more {
-		all = append(all, dedup.Chunk{MinTime: c.MinTime, MaxTime: c.MaxTime, Encoding: c.Encoding, Mapped: c.Encoding == dedup.EncPacked, Data: c.Data})
+		all = append(all, dedup.Chunk{MinTime: c.MinTime, MaxTime: c.MaxTime, Encoding: c.Encoding, Mapped: c.Encoding == dedup.EncSpilled, Data: c.Data})
 	}
 	return all
 }

@@ -191,7 +191,7 @@ func addMissing(ctx context.Context, data Data, key tsdb.Key, dir string) error 
 		return err
 	}
 	defer block.Close()
-	in := diff.NewMinutes(diff.MinutesBetween(block.MinTime(), block.MaxTime()-1))
+	in := diff.NewMinutes(diff.MinutesBetween(block.Meta().MinTime, block.Meta().MaxTime-1))
 	mint, maxt := in.Range()
 	ours, err := data.RepairQuerier(key, mint, maxt)
 	if err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/muster-metrics/muster/proto/field"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/tsdb/dedup"
+	"github.com/muster-metrics/muster/tsdb/packed"
 )
 
 // Protobuf field numbers of peerpb.SelectResponse, Series and Chunk.
@@ -141,7 +142,7 @@ func (d *Decoder) series(b *Batch, body []byte) error {
 
 // minChunk holds, by encoding, the size of the header that a chunk iterator reads without bounds
 // checks. It is 0 for encodings that muster does not store.
-var minChunk = [256]int{chunkenc.EncXOR: 2, chunkenc.EncHistogram: 3, chunkenc.EncFloatHistogram: 3}
+var minChunk = [256]int{chunkenc.EncXOR: 2, packed.EncSpan: 2, chunkenc.EncHistogram: 3, chunkenc.EncFloatHistogram: 3}
 
 func chunkOf(body []byte) (c dedup.Chunk, err error) {
 	var format uint64

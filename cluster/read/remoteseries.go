@@ -6,13 +6,13 @@ import (
 	"io"
 
 	"github.com/prometheus/prometheus/storage"
-	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/util/annotations"
 	"google.golang.org/grpc"
 
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/tsdb/dedup"
+	"github.com/muster-metrics/muster/tsdb/packed"
 )
 
 // RemoteSeries is a storage.ChunkSeriesSet that streams another member's series in label order,
@@ -74,7 +74,7 @@ func (r *RemoteSeries) At() storage.ChunkSeries {
 func iterateChunks(all []dedup.Chunk) chunks.Iterator {
 	metas := make([]chunks.Meta, len(all))
 	for i, c := range all {
-		data, err := chunkenc.FromData(c.Encoding, c.Data)
+		data, err := packed.FromData(c.Encoding, c.Data)
 		if err != nil { // unreachable: both reject unknown encodings
 			return storage.NewListChunkSeriesIterator()
 		}

@@ -10,7 +10,6 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
-	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/proto/temporality"
@@ -129,7 +128,7 @@ func (d *digester) run(_ context.Context, from, to int) error {
 		}
 		all = dedup.Unpack(all, &d.chunks)
 		for _, c := range all {
-			if c.Encoding != chunkenc.EncXOR {
+			if !c.HasFloats() {
 				return fold.ErrHistograms
 			}
 			out.chunks += ChunkFingerprint(out.series, c.Encoding, c.Data)

@@ -19,6 +19,8 @@ const (
 	SourceLabels Feature = 11
 	// MigratedCustody lets a node remove the blocks in adopted/ that its tenants have. An older node would miss them after a rollback.
 	MigratedCustody Feature = 11
+	// PackedBlocks lets a node pack its old blocks. An older node could not read them after a rollback.
+	PackedBlocks Feature = 11
 	// Folding enables the setting query_folding, and folds on the members.
 	Folding Feature = 11
 	// featureUnhashedTexts leaves events and the texts of refusals out of State.Hash.

@@ -146,6 +146,9 @@ func (b *ImportBlock) Verify(ctx context.Context, visit func(labels.Labels)) err
 
 // checkEach is like Verify, but visits all series.
 func (b *ImportBlock) checkEach(ctx context.Context, visit func(labels.Labels, []chunks.Meta)) error {
+	if err := blockdir.RequirePlain(b.Dir); err != nil {
+		return err
+	}
 	_, err := blockdir.CheckEach(ctx, b.Dir, b.ULID, func(ls labels.Labels, metas []chunks.Meta) {
 		ls, changed := sortLabels(ls)
 		b.unsorted = b.unsorted || changed

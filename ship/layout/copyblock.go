@@ -61,8 +61,11 @@ const (
 	MaxSegmentBytes = 512 << 20
 )
 
-// ChunkBytes returns the size of a block's readable chunk files.
+// ChunkBytes returns the size of a block's readable chunk files, as they would be uploaded.
 func ChunkBytes(b blockdir.Block) (n int64) {
+	if sizes, ok := blockdir.PackedSizes(b.BlockMeta); ok {
+		return sizes.Plain
+	}
 	entries, _ := os.ReadDir(filepath.Join(b.Dir, ChunksName))
 	for _, e := range entries {
 		if info, err := e.Info(); err == nil {

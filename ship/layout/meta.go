@@ -77,6 +77,9 @@ var (
 
 // MetaOf builds the meta.json with which a block is uploaded under the given ID.
 func MetaOf(b blockdir.Block, id ulid.ULID, external labels.Labels, now time.Time) (Meta, error) {
+	if err := blockdir.RequirePlain(b.Dir); err != nil {
+		return Meta{}, err
+	}
 	if external.IsEmpty() {
 		return Meta{}, ErrNoLabels // Thanos refuses blocks without external labels
 	}

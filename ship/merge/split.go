@@ -69,7 +69,7 @@ func narrow(ctx context.Context, dir string, names exported.Names, f exported.Fo
 		return f, err
 	}
 	defer block.Close()
-	used, err := block.LabelNames(ctx)
+	used, _, err := block.Querier.LabelNames(ctx, nil)
 	return names.Narrow(f, used), err
 }
 

@@ -72,6 +72,14 @@ func List(dir string, parse func(name string) (ulid.ULID, error), want func(ulid
 
 // Read reads and validates the meta.json of the block in dir.
 func Read(dir string, id ulid.ULID) (Block, error) {
+	b, err := readMeta(dir)
+	if err == nil && b.ULID != id {
+		return b, fmt.Errorf("%s belongs to block %s", MetaName, b.ULID)
+	}
+	return b, err
+}
+
+func readMeta(dir string) (Block, error) {
 	b := Block{Dir: dir}
 	raw, err := os.ReadFile(filepath.Join(dir, MetaName))
 	if err != nil {
@@ -79,9 +87,6 @@ func Read(dir string, id ulid.ULID) (Block, error) {
 	}
 	if err := json.Unmarshal(raw, &b.BlockMeta); err != nil {
 		return b, fmt.Errorf("read %s: %w", MetaName, err)
-	}
-	if b.ULID != id {
-		return b, fmt.Errorf("%s belongs to block %s", MetaName, b.ULID)
 	}
 	if b.Version != 1 {
 		return b, fmt.Errorf("%s: %w %d", MetaName, errBlockVersion, b.Version)

@@ -17,7 +17,6 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/model/labels"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
-	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/index"
 
@@ -38,7 +37,7 @@ func Probe(dir string, id ulid.ULID) (Block, error) {
 		_, err = b.probeFiles()
 	}
 	if err == nil {
-		var open *promtsdb.Block
+		var open Files
 		if open, err = OpenFiles(dir, nil); err == nil {
 			err = open.Close()
 		}
@@ -158,8 +157,7 @@ func (b Block) readAll(ctx context.Context, visit func(labels.Labels, []chunks.M
 		return err
 	}
 	defer ix.Close()
-	pool := chunkenc.NewPool()
-	samples, err := chunks.NewDirReader(filepath.Join(b.Dir, ChunksName), pool)
+	samples, err := open.Chunks()
 	if err != nil {
 		return err
 	}
@@ -178,9 +176,6 @@ func (b Block) readAll(ctx context.Context, visit func(labels.Labels, []chunks.M
 		}
 		if visit != nil {
 			visit(series.Labels(), metas)
-		}
-		for _, m := range metas {
-			_ = pool.Put(m.Chunk) // fails only for an encoding that the pool cannot have returned
 		}
 		return nil
 	})

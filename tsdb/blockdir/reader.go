@@ -12,18 +12,33 @@ import (
 	"github.com/prometheus/prometheus/tsdb/index"
 
 	"github.com/muster-metrics/muster/tsdb/indexfile"
+	"github.com/muster-metrics/muster/tsdb/packed"
 )
+
+// Files is an open block: a *promtsdb.Block, or a *packed.Block.
+type Files interface {
+	promtsdb.BlockReader
+	Dir() string
+	Close() error
+}
 
 // A Reader is a block that is open for scanning.
 type Reader struct {
-	*promtsdb.Block
+	Files
 	// Querier covers all times. It is closed with the Reader.
 	Querier storage.ChunkQuerier
 }
 
 // OpenFiles opens the finished block in dir without a querier. The decoder of postings may be nil.
-func OpenFiles(dir string, postings promtsdb.PostingsDecoderFactory) (*promtsdb.Block, error) {
-	return promtsdb.OpenBlock(nil, dir, nil, postings)
+func OpenFiles(dir string, postings promtsdb.PostingsDecoderFactory) (Files, error) {
+	if !IsPacked(dir) {
+		return promtsdb.OpenBlock(nil, dir, nil, postings)
+	}
+	b, err := readMeta(dir)
+	if err != nil {
+		return nil, err
+	}
+	return packed.Open(dir, b.BlockMeta, postings)
 }
 
 // Open opens the finished block in dir. The caller must close the Reader.
@@ -32,7 +47,7 @@ func Open(dir string) (*Reader, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &Reader{Block: block}
+	r := &Reader{Files: block}
 	r.Querier, err = promtsdb.NewBlockChunkQuerier(r, math.MinInt64, math.MaxInt64)
 	if err != nil {
 		return nil, errors.Join(err, block.Close())
@@ -41,7 +56,7 @@ func Open(dir string) (*Reader, error) {
 }
 
 // Index implements promtsdb.BlockReader.
-func (r *Reader) Index() (promtsdb.IndexReader, error) { return IndexOf(r.Block) }
+func (r *Reader) Index() (promtsdb.IndexReader, error) { return IndexOf(r.Files) }
 
 // AllSeries returns the block's series in label order, with whole chunks.
 func (r *Reader) AllSeries(ctx context.Context) storage.ChunkSeriesSet {
@@ -50,18 +65,19 @@ func (r *Reader) AllSeries(ctx context.Context) storage.ChunkSeriesSet {
 }
 
 // Close closes the querier and the block's files.
-func (r *Reader) Close() error { return errors.Join(r.Querier.Close(), r.Block.Close()) }
+func (r *Reader) Close() error { return errors.Join(r.Querier.Close(), r.Files.Close()) }
 
 // IndexOf is like b.Index, but the reader is faster for many series.
-func IndexOf(b *promtsdb.Block) (promtsdb.IndexReader, error) {
+func IndexOf(b Files) (promtsdb.IndexReader, error) {
 	ix, err := b.Index()
-	if err != nil {
-		return nil, err
+	if _, isPacked := b.(*packed.Block); err != nil || isPacked { // its reader is already
+		return ix, err
 	}
 	return indexfile.Wrap(ix, filepath.Join(b.Dir(), IndexName)), nil
 }
 
-// OpenIndex opens the index of the block in dir, whose other files may be missing.
+// OpenIndex opens the index of the block in dir, whose other files may be missing. It lists the spans of a
+// packed block.
 func OpenIndex(dir string) (promtsdb.IndexReader, error) {
 	path := filepath.Join(dir, IndexName)
 	ix, err := index.NewFileReader(path, index.DecodePostingsRaw)

@@ -21,6 +21,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/index"
 
 	"github.com/muster-metrics/muster/tsdb/pace"
+	"github.com/muster-metrics/muster/tsdb/packed"
 )
 
 // A Writer writes the chunks and the index of a block from a sorted stream of series.
@@ -33,8 +34,8 @@ type Writer struct {
 	Throttle pace.Throttle
 
 	dir     string
-	chunks  *chunks.Writer // nil once it is closed
-	file    *os.File       // unlinked temporary file with the index entries
+	chunks  chunkWriter // nil once it is closed
+	file    *os.File    // unlinked temporary file with the index entries
 	entries *bufio.Writer
 	entry   encoding.Encbuf
 	size    int64
@@ -46,6 +47,31 @@ type Writer struct {
 // NewWriter starts a block in the empty directory dir. Each chunk file is preallocated with
 // segmentBytes. The caller must close the Writer.
 func NewWriter(dir string, segmentBytes int64) (*Writer, error) {
+	return newWriter(dir, func(chunksDir string) (chunkWriter, error) {
+		files, err := chunks.NewWriter(chunksDir, chunks.WithSegmentSize(segmentBytes))
+		return plainWriter{files}, err
+	})
+}
+
+// NewWriterOf is like NewWriter, but can write a packed block, which preallocates nothing.
+func NewWriterOf(dir string, isPacked bool, segmentBytes int64) (*Writer, error) {
+	if !isPacked {
+		return NewWriter(dir, segmentBytes)
+	}
+	return newWriter(dir, func(chunksDir string) (chunkWriter, error) { return packed.NewWriter(chunksDir) })
+}
+
+// A chunkWriter writes the chunks of a series, and returns its entries for the index.
+type chunkWriter interface {
+	Add([]chunks.Meta) ([]chunks.Meta, error)
+	Close() error
+}
+
+type plainWriter struct{ *chunks.Writer }
+
+func (w plainWriter) Add(all []chunks.Meta) ([]chunks.Meta, error) { return all, w.WriteChunks(all...) }
+
+func newWriter(dir string, create func(chunksDir string) (chunkWriter, error)) (*Writer, error) {
 	file, err := os.CreateTemp(dir, "entries")
 	if err != nil {
 		return nil, err
@@ -55,7 +81,7 @@ func NewWriter(dir string, segmentBytes int64) (*Writer, error) {
 		meta: promtsdb.BlockMeta{MinTime: math.MaxInt64, MaxTime: math.MinInt64, Version: 1},
 	}
 	if err = os.Remove(file.Name()); err == nil {
-		w.chunks, err = chunks.NewWriter(filepath.Join(dir, ChunksName), chunks.WithSegmentSize(segmentBytes))
+		w.chunks, err = create(filepath.Join(dir, ChunksName))
 	}
 	if err != nil {
 		return nil, errors.Join(err, file.Close())
@@ -65,12 +91,16 @@ func NewWriter(dir string, segmentBytes int64) (*Writer, error) {
 }
 
 // Add writes a series, unless it has no chunks. Series must be added in label order, and their chunks
-// must be sorted and must not overlap. Add overwrites the chunks' Ref fields.
+// must be sorted and must not overlap. Add may overwrite the chunks' Ref fields.
 func (w *Writer) Add(ls labels.Labels, metas []chunks.Meta) error {
 	if len(metas) == 0 {
 		return nil
 	}
-	if err := w.chunks.WriteChunks(metas...); err != nil {
+	for _, c := range metas {
+		CountChunk(&w.meta.Stats, c.Chunk)
+	}
+	metas, err := w.chunks.Add(metas)
+	if err != nil {
 		return err
 	}
 	e := &w.entry
@@ -90,12 +120,11 @@ func (w *Writer) Add(ls labels.Labels, metas []chunks.Meta) error {
 		e.PutVarint64(c.MaxTime)
 		e.PutUvarint64(uint64(c.Ref))
 		w.meta.MinTime, w.meta.MaxTime = min(w.meta.MinTime, c.MinTime), max(w.meta.MaxTime, c.MaxTime+1)
-		CountChunk(&w.meta.Stats, c.Chunk)
 	}
 	binary.BigEndian.PutUint32(e.B, uint32(e.Len()-4))
 	w.meta.Stats.NumSeries++
 	w.size += int64(e.Len())
-	_, err := w.entries.Write(e.Get())
+	_, err = w.entries.Write(e.Get())
 	return err
 }
 
@@ -106,12 +135,15 @@ func (w *Writer) EntryBytes() int64 { return w.size }
 // Finish writes the index and returns the block's metadata, without writing meta.json. If no series
 // was added, the metadata is empty and the directory should be discarded.
 func (w *Writer) Finish(ctx context.Context) (promtsdb.BlockMeta, error) {
+	packer, isPacked := w.chunks.(*packed.Writer)
 	err := errors.Join(w.chunks.Close(), w.entries.Flush())
 	w.chunks = nil
 	if err != nil || w.meta.Stats.NumSeries == 0 {
 		return promtsdb.BlockMeta{}, err
 	}
-	if err := TrimChunks(w.dir, filepath.Join(w.dir, "copies")); err != nil {
+	if isPacked {
+		markPacked(&w.meta, packer.Sizes)
+	} else if err := TrimChunks(w.dir, filepath.Join(w.dir, "copies")); err != nil {
 		return promtsdb.BlockMeta{}, err
 	}
 	return w.meta, w.writeIndex(ctx)

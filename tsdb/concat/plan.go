@@ -27,7 +27,8 @@ const (
 
 // Cost holds the resources for copying blocks.
 type Cost struct {
-	Bytes      int64 // size of all files
+	Bytes      int64 // size of all files, if they are plain
+	SavedBytes int64 // by packing
 	IndexBytes int64
 	HeapBytes  int64 // without the writer's fixed buffers; assumes that no two blocks share a series or a label
 	Files      int64
@@ -62,6 +63,10 @@ func Read(dir string) (Input, error) {
 		cost.Bytes += info.Size()
 		cost.Files++
 	}
+	if sizes, ok := blockdir.PackedSizes(b.BlockMeta); ok {
+		cost.SavedBytes = cost.IndexBytes + sizes.Plain - cost.Bytes
+		cost.Bytes += cost.SavedBytes
+	}
 	return Input{b, cost}, nil
 }
 
@@ -95,6 +100,7 @@ type Group []Input
 func (g Group) Cost() (sum Cost) {
 	for _, in := range g {
 		sum.Bytes += in.Bytes
+		sum.SavedBytes += in.SavedBytes
 		sum.IndexBytes += in.IndexBytes
 		sum.HeapBytes += in.HeapBytes
 		sum.Files += in.Files
@@ -146,6 +152,16 @@ func Plan(blocks []Input, limits Limits) (plan []Group) {
 	for _, g := range slices.Concat(full, open) {
 		if g = g.withoutLarge(); len(g) > 1 {
 			plan = append(plan, g)
+		}
+	}
+	return plan
+}
+
+// PlanPacking returns a group for each plain block that can be packed.
+func PlanPacking(blocks []Input, limits Limits) (plan []Group) {
+	for _, in := range blocks {
+		if _, isPacked := blockdir.PackedSizes(in.BlockMeta); !isPacked && in.isJoinable() && in.HeapBytes <= limits.HeapBytes {
+			plan = append(plan, Group{in})
 		}
 	}
 	return plan

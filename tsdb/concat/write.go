@@ -36,30 +36,49 @@ func (g Group) IDs() (ids []ulid.ULID) {
 	return ids
 }
 
-// Write writes the output to the new directory dir, whose name starts with its ID, and reads it back. It pauses to leave
-// CPU time for writes, and stops if proceed returns an error. The caller removes dir after an error.
-func (g Group) Write(ctx context.Context, dir string, segmentBytes int64, proceed func() error) (promtsdb.BlockMeta, error) {
+// An Output describes the block to write.
+type Output struct {
+	Dir          string // new; its name starts with the block's ID
+	IsPacked     bool
+	SegmentBytes int64 // of a plain block
+	// Proceed stops the writing if it returns an error.
+	Proceed func() error
+}
+
+// Write writes the output and reads it back. It pauses to leave CPU time for writes. The caller removes the directory after
+// an error.
+func (g Group) Write(ctx context.Context, o Output) (promtsdb.BlockMeta, error) {
+	return g.write(ctx, o, g.describe)
+}
+
+// Rewrite is like Write for one block, which keeps all its metadata.
+func (in Input) Rewrite(ctx context.Context, o Output) (promtsdb.BlockMeta, error) {
+	return Group{in}.write(ctx, o, func(written promtsdb.BlockMeta) promtsdb.BlockMeta { return blockdir.Inherit(written, in.BlockMeta) })
+}
+
+func (g Group) write(ctx context.Context, o Output, describe func(promtsdb.BlockMeta) promtsdb.BlockMeta) (promtsdb.BlockMeta, error) {
 	written := checksum{hash: xxhash.New()}
-	meta, err := blockdir.Write(dir, blockdir.IDOf(dir), func(dir string) (promtsdb.BlockMeta, error) {
-		w, err := blockdir.NewWriter(dir, segmentBytes)
+	meta, err := blockdir.Write(o.Dir, blockdir.IDOf(o.Dir), func(dir string) (promtsdb.BlockMeta, error) {
+		w, err := blockdir.NewWriterOf(dir, o.IsPacked, o.SegmentBytes)
 		if err != nil {
 			return promtsdb.BlockMeta{}, err
 		}
 		defer w.Close()
-		err = g.eachSeries(ctx, proceed, func(ls labels.Labels, metas []chunks.Meta) error {
+		err = g.eachSeries(ctx, o.Proceed, func(ls labels.Labels, metas []chunks.Meta) error {
 			written.add(ls, metas)
 			return w.Add(ls, metas)
 		})
 		if err != nil {
 			return promtsdb.BlockMeta{}, err
 		}
-		return g.finish(ctx, w)
+		meta, err := g.finish(ctx, w)
+		return describe(meta), err
 	})
 	if err != nil {
 		return meta, err
 	}
 	read := checksum{hash: xxhash.New()}
-	if _, err := blockdir.CheckEach(ctx, dir, meta.ULID, read.add); err != nil {
+	if _, err := blockdir.CheckEach(ctx, o.Dir, meta.ULID, read.add); err != nil {
 		return meta, fmt.Errorf("verify the output: %w", err)
 	}
 	if read.hash.Sum64() != written.hash.Sum64() {
@@ -108,13 +127,20 @@ func (g Group) finish(ctx context.Context, w *blockdir.Writer) (promtsdb.BlockMe
 		return meta, err
 	}
 	var samples uint64
-	var inputs []promtsdb.BlockMeta
 	for _, in := range g {
-		inputs = append(inputs, in.BlockMeta)
 		samples += in.Stats.NumSamples
 	}
 	if meta.Stats.NumSamples < samples {
 		return meta, fmt.Errorf("read %d samples, but the inputs list %d", meta.Stats.NumSamples, samples)
+	}
+	return meta, nil
+}
+
+// describe gives the output the times and the origin of the inputs.
+func (g Group) describe(meta promtsdb.BlockMeta) promtsdb.BlockMeta {
+	var inputs []promtsdb.BlockMeta
+	for _, in := range g {
+		inputs = append(inputs, in.BlockMeta)
 	}
 	meta.MinTime = min(meta.MinTime, g[0].MinTime)
 	meta.MaxTime = max(meta.MaxTime, g[len(g)-1].MaxTime)
@@ -122,7 +148,7 @@ func (g Group) finish(ctx context.Context, w *blockdir.Writer) (promtsdb.BlockMe
 	if blockdir.Fetched.Is(g[0].BlockMeta) {
 		blockdir.Fetched.Mark(&meta)
 	}
-	return meta, nil
+	return meta
 }
 
 // checksum is a hash of the labels and chunks of a block's series.

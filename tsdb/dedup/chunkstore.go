@@ -15,14 +15,14 @@ const (
 	ChunkCost  = 54  // per chunk, excluding its data: 48, and the allocator's rounding
 )
 
-// EncPacked is the encoding of a pseudo chunk whose data is a sequence of chunks in the query's spill
-// file, each with a header of packedHeader bytes. The chunks of a series then need no heap memory,
+// EncSpilled is the encoding of a pseudo chunk whose data is a sequence of chunks in the query's spill
+// file, each with a header of spilledHeader bytes. The chunks of a series then need no heap memory,
 // however many there are. Code that reads the samples or compares the bytes of chunks calls unpack
-// first. Packed chunks never leave this process.
-const EncPacked chunkenc.Encoding = 255
+// first. Spilled chunks never leave this process.
+const EncSpilled chunkenc.Encoding = 255
 
-// packedHeader is the size of a packed chunk's first and last timestamp, members, length and encoding.
-const packedHeader = 8 + 8 + 4 + 4 + 1
+// spilledHeader is the size of a spilled chunk's first and last timestamp, members, length and encoding.
+const spilledHeader = 8 + 8 + 4 + 4 + 1
 
 // ChunkStore keeps the chunks of many series until the query ends. It decides for all sources of
 // chunks whether their bytes stay in the heap.
@@ -52,19 +52,19 @@ func (s *ChunkStore) Keep(kept, added []Chunk, mustCopy bool) (all []Chunk, size
 	return all, size + int64(len(all))*ChunkCost
 }
 
-// Pack replaces the chunks that are in the heap with one packed chunk, in place, if the query has enough data in
+// Pack replaces the chunks that are in the heap with one spilled chunk, in place, if the query has enough data in
 // the heap and the spill file has space.
 func (s *ChunkStore) Pack(all []Chunk) []Chunk {
 	size := 0
 	for _, c := range all {
 		if !c.Mapped {
-			size += packedHeader + len(c.Data)
+			size += spilledHeader + len(c.Data)
 		}
 	}
 	if size == 0 || !s.Account.ShouldSpill(size) {
 		return all
 	}
-	b, one := slices.Grow(s.packed[:0], size), Chunk{MinTime: all[0].MinTime, MaxTime: all[0].MaxTime, Encoding: EncPacked, Mapped: true}
+	b, one := slices.Grow(s.packed[:0], size), Chunk{MinTime: all[0].MinTime, MaxTime: all[0].MaxTime, Encoding: EncSpilled, Mapped: true}
 	for _, c := range all {
 		if !c.Mapped {
 			b = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(b, uint64(c.MinTime)), uint64(c.MaxTime))
@@ -79,23 +79,23 @@ func (s *ChunkStore) Pack(all []Chunk) []Chunk {
 	return append(slices.DeleteFunc(all, func(c Chunk) bool { return !c.Mapped }), one)
 }
 
-// Unpack returns the chunks with each packed chunk replaced by its contents. The result is either the
+// Unpack returns the chunks with each spilled chunk replaced by its contents. The result is either the
 // argument itself, or is in the buffer, which unpack grows as needed.
 func Unpack(all []Chunk, buffer *[]Chunk) []Chunk {
-	if !slices.ContainsFunc(all, func(c Chunk) bool { return c.Encoding == EncPacked }) {
+	if !slices.ContainsFunc(all, func(c Chunk) bool { return c.Encoding == EncSpilled }) {
 		return all
 	}
 	out := (*buffer)[:0]
 	for _, c := range all {
-		if c.Encoding != EncPacked {
+		if c.Encoding != EncSpilled {
 			out = append(out, c)
 			continue
 		}
 		for b := c.Data; len(b) > 0; {
-			end := packedHeader + int(binary.LittleEndian.Uint32(b[20:]))
+			end := spilledHeader + int(binary.LittleEndian.Uint32(b[20:]))
 			out = append(out, Chunk{
 				MinTime: int64(binary.LittleEndian.Uint64(b)), MaxTime: int64(binary.LittleEndian.Uint64(b[8:])),
-				Members: binary.LittleEndian.Uint32(b[16:]), Encoding: chunkenc.Encoding(b[24]), Mapped: true, Data: b[packedHeader:end:end],
+				Members: binary.LittleEndian.Uint32(b[16:]), Encoding: chunkenc.Encoding(b[24]), Mapped: true, Data: b[spilledHeader:end:end],
 			})
 			b = b[end:]
 		}

@@ -1,7 +1,6 @@
 package dedup
 
 import (
-	"bytes"
 	"cmp"
 	"math"
 	"slices"
@@ -12,19 +11,9 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
+	"github.com/muster-metrics/muster/tsdb/packed"
 	"github.com/muster-metrics/muster/tsdb/vote"
 )
-
-// Chunk is an encoded chunk received from a store.
-type Chunk struct {
-	MinTime, MaxTime int64
-	Encoding         chunkenc.Encoding
-	Mapped           bool // whether the data is in a block's file or the spill file, rather than in the heap
-	// Members has one bit for each member that has the chunk. It is set only when the
-	// query is rerun to resolve conflicting values by majority.
-	Members uint32
-	Data    []byte
-}
 
 // Series is a series as held by one store, or the merge of that series from several stores.
 type Series struct {
@@ -54,58 +43,10 @@ func (r *Series) Iterator(reuse chunkenc.Iterator) chunkenc.Iterator {
 	return m
 }
 
-// Equal reports whether two chunks have the same time range and bytes.
-func (c Chunk) Equal(o Chunk) bool {
-	return c.MinTime == o.MinTime && c.MaxTime == o.MaxTime && c.Encoding == o.Encoding && bytes.Equal(c.Data, o.Data)
-}
-
-// Disjoint reports whether the chunks are in time order and do not overlap.
-func Disjoint(all []Chunk) bool {
-	for i := range all[min(1, len(all)):] {
-		if all[i+1].MinTime <= all[i].MaxTime {
-			return false
-		}
-	}
-	return true
-}
-
-// Distinct sorts chunks in place and removes duplicates.
-func Distinct(all []Chunk) []Chunk {
-	slices.SortFunc(all, func(a, b Chunk) int {
-		return cmp.Or(cmp.Compare(a.MinTime, b.MinTime), cmp.Compare(a.MaxTime, b.MaxTime),
-			cmp.Compare(a.Encoding, b.Encoding), bytes.Compare(a.Data, b.Data))
-	})
-	out := all[:0]
-	for _, c := range all {
-		if n := len(out); n > 0 && out[n-1].Equal(c) {
-			out[n-1].Members |= c.Members
-		} else {
-			out = append(out, c)
-		}
-	}
-	return out
-}
-
-// RowsOf arranges chunks into rows, within which no chunks overlap. Replicas often have identical
-// chunks; duplicates are removed so that they are decoded only once.
-func RowsOf(all []Chunk) [][]Chunk {
-	var rows [][]Chunk
-next:
-	for _, c := range Distinct(slices.Clone(all)) {
-		for i, row := range rows {
-			if row[len(row)-1].MaxTime < c.MinTime {
-				rows[i] = append(row, c)
-				continue next
-			}
-		}
-		rows = append(rows, []Chunk{c})
-	}
-	return rows
-}
-
 // chunkRow iterates over a sequence of non-overlapping chunks.
 type chunkRow struct {
 	chunks []Chunk
+	period Period
 	it     chunkenc.Iterator // iterator over chunks[0]; nil until that chunk is opened
 	kind   chunkenc.ValueType
 	t      int64
@@ -113,9 +54,9 @@ type chunkRow struct {
 	first  bool  // whether the current sample is the first of its chunk
 	err    error
 
-	fh     *histogram.FloatHistogram // histogram buffer, reused for comparisons
-	hasher *vote.Hasher              // nil until the first conflict
-	floats chunkenc.Iterator         // iterator reused for float chunks
+	fh           *histogram.FloatHistogram // histogram buffer, reused for comparisons
+	hasher       *vote.Hasher              // nil until the first conflict
+	floats, span chunkenc.Iterator         // reused for float chunks
 }
 
 func (l *chunkRow) open(c Chunk) (chunkenc.Iterator, error) {
@@ -124,6 +65,10 @@ func (l *chunkRow) open(c Chunk) (chunkenc.Iterator, error) {
 		xor.Reset(c.Data)
 		l.floats = xor.Iterator(l.floats)
 		return l.floats, nil
+	}
+	if c.Encoding == packed.EncSpan {
+		l.span = packed.Span(c.Data).IteratorWithin(l.span, l.period.MinTime, l.period.MaxTime)
+		return l.span, nil
 	}
 	other, err := chunkenc.FromData(c.Encoding, c.Data)
 	if err != nil {
@@ -234,18 +179,18 @@ type mergedIterator struct {
 	differedAt     int64     // time of the last returned sample for which the rows differed
 	exclusiveUntil int64     // time up to which only the current chunk sequence has samples, capped at the end of the queried range
 	ended          bool
-	plainFloat     bool    // whether the current chunk is an XOR chunk, which has no start timestamps
+	plainFloat     bool    // whether the current chunk has only floats, and thus no start timestamps
 	float          float64 // the current value, if it is a float
 	votes          *Votes
 	labels         labels.Labels
 
 	singleRow chunkRow     // avoids an allocation in the common case that no chunks overlap
 	rowsBuf   [1]*chunkRow // backing array for the rows field when no chunks overlap
-	unpacked  []Chunk      // buffer for the chunks of a series that has packed chunks
+	unpacked  []Chunk      // buffer for the chunks of a series that has spilled chunks
 }
 
 func (m *mergedIterator) reset(chunks []Chunk, p Period) {
-	*m = mergedIterator{period: p, differedAt: math.MinInt64, singleRow: chunkRow{floats: m.singleRow.floats}, unpacked: m.unpacked}
+	*m = mergedIterator{period: p, differedAt: math.MinInt64, singleRow: chunkRow{period: p, floats: m.singleRow.floats, span: m.singleRow.span}, unpacked: m.unpacked}
 	if chunks = Unpack(chunks, &m.unpacked); Disjoint(chunks) {
 		m.singleRow.chunks, m.singleRow.t = chunks, math.MinInt64
 		m.rowsBuf[0] = &m.singleRow
@@ -253,7 +198,7 @@ func (m *mergedIterator) reset(chunks []Chunk, p Period) {
 		return
 	}
 	for _, row := range RowsOf(chunks) {
-		m.rows = append(m.rows, &chunkRow{chunks: row, t: math.MinInt64})
+		m.rows = append(m.rows, &chunkRow{chunks: row, period: p, t: math.MinInt64})
 	}
 }
 
@@ -331,7 +276,7 @@ func (m *mergedIterator) move(t int64) chunkenc.ValueType {
 	if differ {
 		m.differedAt = m.current.t
 	}
-	m.plainFloat = m.current.chunks[0].Encoding == chunkenc.EncXOR
+	m.plainFloat = m.current.chunks[0].HasFloats()
 	if m.current.kind == chunkenc.ValFloat {
 		_, m.float = m.current.it.At()
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
+	"github.com/muster-metrics/muster/tsdb/packed"
 	"github.com/muster-metrics/muster/tsdb/vote"
 )
 
@@ -127,6 +128,13 @@ func AppendKept(to []chunks.Meta, c chunks.Meta, times tombstones.Intervals) ([]
 		return append(to, c), nil
 	case Covers(times, c.MinTime, c.MaxTime):
 		return to, nil
+	}
+	if span, ok := c.Chunk.(packed.Span); ok { // the other replicas may have its chunks
+		all, err := span.Chunks()
+		for i := 0; i < len(all) && err == nil; i++ {
+			to, err = AppendKept(to, all[i], times)
+		}
+		return to, err
 	}
 	entry := &storage.SeriesEntry{SampleIteratorFn: func(chunkenc.Iterator) chunkenc.Iterator {
 		return &promtsdb.DeletedIterator{Iter: c.Chunk.Iterator(nil), Intervals: times}

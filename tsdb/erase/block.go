@@ -42,10 +42,11 @@ func Inspect(ctx context.Context, dir string, set deleted.Set) (Need, error) {
 		return Keep, err
 	}
 	defer b.Close()
-	found, err := hasSamples(ctx, b.Querier, set.Overlapping(b.MinTime(), b.MaxTime()-1))
-	secrets := set.WithoutExpiries().Overlapping(math.MinInt64, max(b.MaxTime(), int64(b.Meta().ULID.Time()))+futureMs)
+	meta := b.Meta()
+	found, err := hasSamples(ctx, b.Querier, set.Overlapping(meta.MinTime, meta.MaxTime-1))
+	secrets := set.WithoutExpiries().Overlapping(math.MinInt64, max(meta.MaxTime, int64(meta.ULID.Time()))+futureMs)
 	if err == nil && !found && len(secrets) > 0 {
-		found, err = hasSymbols(ctx, b.Block, secrets)
+		found, err = hasSymbols(ctx, b.Files, secrets)
 	}
 	if err != nil || !found {
 		return Keep, cmp.Or(err, ctx.Err())
@@ -82,7 +83,7 @@ func hasSamples(ctx context.Context, q storage.ChunkQuerier, set deleted.Set) (b
 // hasSymbols reports whether the block may have strings that only deleted series had. A block that is cut from a
 // head gets the strings of all head series. The test is whether some string is unused, and the strings can form a
 // series that matches a record.
-func hasSymbols(ctx context.Context, b *promtsdb.Block, set deleted.Set) (bool, error) {
+func hasSymbols(ctx context.Context, b blockdir.Files, set deleted.Set) (bool, error) {
 	ix, err := b.Index()
 	if err != nil {
 		return false, err
@@ -128,10 +129,10 @@ func ReplacementID(old ulid.ULID) ulid.ULID {
 }
 
 // Rewrite writes the samples of the block in from that are not deleted to the new directory to, and reads them
-// back. The new block has the ID, time range and hints of meta. Inspect must have returned Replace.
+// back. The new block has the ID, time range and hints of meta, and is packed if the old one is. Inspect must have returned Replace.
 func Rewrite(ctx context.Context, from, to string, meta promtsdb.BlockMeta, set deleted.Set, segmentBytes int64) error {
 	_, err := blockdir.Write(to, meta.ULID, func(dir string) (promtsdb.BlockMeta, error) {
-		w, err := blockdir.NewWriter(dir, segmentBytes)
+		w, err := blockdir.NewWriterOf(dir, blockdir.IsPacked(from), segmentBytes)
 		if err != nil {
 			return meta, err
 		}
@@ -145,8 +146,7 @@ func Rewrite(ctx context.Context, from, to string, meta promtsdb.BlockMeta, set 
 			return meta, err
 		}
 		written, err := w.Finish(ctx)
-		written.MinTime, written.MaxTime, written.Compaction.Hints = meta.MinTime, meta.MaxTime, slices.Clone(meta.Compaction.Hints)
-		return written, err
+		return blockdir.Inherit(written, meta), err
 	})
 	if err == nil {
 		_, err = blockdir.Check(ctx, to, meta.ULID)

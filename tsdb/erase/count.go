@@ -31,7 +31,7 @@ func CountDeleted(ctx context.Context, dir string, set deleted.Set, windowMs int
 		return nil, err
 	}
 	defer b.Close()
-	set = set.Overlapping(b.MinTime(), b.MaxTime()-1)
+	set = set.Overlapping(b.Meta().MinTime, b.Meta().MaxTime-1)
 	slices.SortStableFunc(set, func(x, y deleted.Record) int { return cmp.Compare(x.Final, y.Final) })
 	for i, r := range set {
 		windows := map[int64]*Count{}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-metrics/muster/tsdb/budget"
 	"github.com/muster-metrics/muster/tsdb/dedup"
+	"github.com/muster-metrics/muster/tsdb/packed"
 )
 
 // pointBytes is the size of a promql.FPoint, and of a stepValue.
@@ -25,6 +26,7 @@ type Decoder struct {
 
 	chunks   []dedup.Chunk
 	padded   []byte
+	spans    *packed.Decoder // nil until the first span
 	overlap  []promql.FPoint
 	iterator chunkenc.Iterator
 }
@@ -64,7 +66,7 @@ func (d *Decoder) Append(out []promql.FPoint) ([]promql.FPoint, error) {
 	}
 	samples := 0
 	for _, c := range run {
-		samples += xorSamples(c.Data) // histograms have their count in the same place
+		samples += xorSamples(c.Data) // other encodings have their count in the same place
 	}
 	out, err := d.grow(out, samples)
 	if err != nil {
@@ -97,7 +99,7 @@ func (d *Decoder) covered(t int64) (from, to int64) {
 	return d.series.Period.MinTime, d.series.Period.MaxTime
 }
 
-// grow makes room for n more samples. Its charge also covers d.overlap and the evaluator's resets.
+// grow makes room for n more samples. Its charge also covers the other buffers.
 func (d *Decoder) grow(out []promql.FPoint, n int) ([]promql.FPoint, error) {
 	if len(out)+n <= cap(out) {
 		return out, nil
@@ -109,25 +111,50 @@ func (d *Decoder) grow(out []promql.FPoint, n int) ([]promql.FPoint, error) {
 	return append(make([]promql.FPoint, 0, size), out...), nil
 }
 
-// decode merges XOR chunks into an empty slice that has room for them. It reports false for other chunks, for damage and
+// decode merges float chunks into an empty slice that has room for them. It reports false for histograms, for damage and
 // for conflicting values.
 func (d *Decoder) decode(out []promql.FPoint, run []dedup.Chunk) (_ []promql.FPoint, ok bool) {
 	for _, c := range run {
-		merged, n := len(out), xorSamples(c.Data)
-		if c.Encoding != chunkenc.EncXOR || n == 0 {
+		merged := len(out)
+		switch c.Encoding {
+		case chunkenc.EncXOR:
+			out, ok = d.appendXOR(out, c.Data)
+		case packed.EncSpan:
+			out, ok = d.appendSpan(out, c.Data)
+		default:
+			ok = false
+		}
+		if !ok {
 			return nil, false
 		}
-		d.padded = append(append(d.padded[:0], c.Data...), make([]byte, xorPadding)...)
-		out = out[:merged+n]
-		if !decodeXOR(out[merged:], d.padded) {
-			return nil, false
-		}
-		if merged == 0 {
+		if merged == 0 || merged == len(out) {
 			continue
 		}
 		if out, ok = d.merge(out, merged); !ok {
 			return nil, false
 		}
+	}
+	return out, true
+}
+
+func (d *Decoder) appendXOR(out []promql.FPoint, data []byte) (_ []promql.FPoint, ok bool) {
+	from, n := len(out), xorSamples(data)
+	d.padded = append(append(d.padded[:0], data...), make([]byte, xorPadding)...)
+	out = out[:from+n]
+	return out, n > 0 && decodeXOR(out[from:], d.padded)
+}
+
+func (d *Decoder) appendSpan(out []promql.FPoint, data []byte) (_ []promql.FPoint, ok bool) {
+	if d.spans == nil {
+		d.spans = &packed.Decoder{}
+	}
+	if d.spans.Decode(data, d.series.Period.MinTime, d.series.Period.MaxTime) != nil {
+		return nil, false
+	}
+	from, times := len(out), d.spans.Times
+	out = out[:from+len(times)]
+	for i, bits := range d.spans.Bits {
+		out[from+i] = promql.FPoint{T: times[i], F: math.Float64frombits(uint64(bits))}
 	}
 	return out, true
 }

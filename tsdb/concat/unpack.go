@@ -1,0 +1,61 @@
+package concat
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/cespare/xxhash/v2"
+	"github.com/prometheus/prometheus/tsdb/chunks"
+
+	"github.com/muster-metrics/muster/tsdb/blockdir"
+	"github.com/muster-metrics/muster/tsdb/durable"
+)
+
+// Unpack writes a plain copy of a block below parent, named by its ID. If that exists, Unpack compares it with the block,
+// and reports false.
+func Unpack(ctx context.Context, b blockdir.Block, parent string) (isNew bool, _ error) {
+	if b.Stats.NumTombstones > 0 {
+		return false, errors.New("the block has tombstones, and is already plain: copy it")
+	}
+	to := filepath.Join(parent, b.ULID.String())
+	if _, err := os.Stat(to); !errors.Is(err, fs.ErrNotExist) {
+		return false, compare(ctx, b, to)
+	}
+	if _, err := blockdir.Check(ctx, b.Dir, b.ULID); err != nil {
+		return false, err
+	}
+	in := Input{Block: b}
+	unfinished := to + ".tmp-for-creation" // Prometheus removes such directories
+	if err := os.RemoveAll(unfinished); err != nil {
+		return false, err
+	}
+	defer os.RemoveAll(unfinished)
+	const segmentBytes = chunks.DefaultChunkSegmentSize / 16
+	if _, err := in.Rewrite(ctx, Output{Dir: unfinished, SegmentBytes: segmentBytes, Proceed: func() error { return nil }}); err != nil {
+		return false, err
+	}
+	if err := os.Rename(unfinished, to); err != nil {
+		return false, err
+	}
+	return true, durable.Sync(parent)
+}
+
+// compare fails unless the directory has a plain block with the same series and chunks.
+func compare(ctx context.Context, b blockdir.Block, dir string) error {
+	original, copied := checksum{hash: xxhash.New()}, checksum{hash: xxhash.New()}
+	if _, err := blockdir.CheckEach(ctx, b.Dir, b.ULID, original.add); err != nil {
+		return err
+	}
+	_, err := blockdir.CheckEach(ctx, dir, b.ULID, copied.add)
+	if err == nil && (blockdir.IsPacked(dir) || original.hash.Sum64() != copied.hash.Sum64()) {
+		err = errors.New("it is no plain copy")
+	}
+	if err != nil && ctx.Err() == nil {
+		return fmt.Errorf("%s exists, but %w: remove it and repeat the command", dir, err)
+	}
+	return err
+}
