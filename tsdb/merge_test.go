@@ -150,7 +150,7 @@ func TestMergePeriodsFollowAgeAndRetention(t *testing.T) {
 const childMerge = "MUSTER_TSDB_TEST_MERGE"
 
 func runMergingChild() {
-	db := New(Config{Dir: childDir(), MinFree: -1, Now: newClock(start.Add(2 * oneDay)).now})
+	db := New(Config{Dir: childDir(), MinFree: -1, Now: newClock(start.Add(2 * oneDay)).now, MayPack: always})
 	db.SetTenants([]Settings{{Key: acme}}, nil)
 	if err := db.Open(context.Background()); err != nil {
 		panic(err)
@@ -162,7 +162,7 @@ func runMergingChild() {
 
 func TestProcessKilledAtEachStepOfAMergeLosesNothing(t *testing.T) {
 	testkit.Long(t)
-	b := newMergeBed(t)
+	b := newPackingBed(t)
 	before := b.storedChunks()
 	closeDB(t, b.DB)
 	template, steps := os.DirFS(b.cfg.Dir), 0
