@@ -29,7 +29,7 @@ func (c *BlockCache) queryBlock(b blockdir.Files, mint, maxt int64, owner *tenan
 	}
 	q, err := promtsdb.NewBlockChunkQuerier(checked, mint, maxt)
 	if err == nil && isPacked {
-		checked.BlockReader = packedBlock.SpansWithin(mint, maxt)
+		checked.BlockReader = packedBlock.Spans()
 		q, err = newPackedQuerier(q, checked, mint, maxt)
 	}
 	switch {

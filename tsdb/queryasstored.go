@@ -18,7 +18,7 @@ import (
 const AsStored = "muster_as_stored"
 
 // AsSpans is like AsStored, but a packed block may return a packed.Span in place of several chunks. It is for callers that
-// only compare chunks and read their samples.
+// only compare chunks and read their samples. A series may then have no chunk of its own in the selected times.
 const AsSpans = "muster_as_spans"
 
 func wantsStored(hints *storage.SelectHints) bool {

@@ -72,10 +72,8 @@ func (b *Block) Within(mint, maxt int64) promtsdb.BlockReader {
 	return view{files: b.files, mint: mint, maxt: maxt}
 }
 
-// SpansWithin is like Within, but has a Span in place of its chunks. It has the same series with chunks in the range.
-func (b *Block) SpansWithin(mint, maxt int64) promtsdb.BlockReader {
-	return view{files: b.files, mint: mint, maxt: maxt, hasSpans: true}
-}
+// Spans returns a view that has each Span in place of its chunks.
+func (b *Block) Spans() promtsdb.BlockReader { return view{files: b.files, hasSpans: true} }
 
 // A view is a promtsdb.BlockReader.
 type view struct {
@@ -102,6 +100,9 @@ func (v view) Index() (promtsdb.IndexReader, error) {
 		return nil, err
 	}
 	stored := indexfile.Wrap(storedIndex{v.index, end}, filepath.Join(v.dir, "index"))
+	if v.hasSpans {
+		return stored, nil
+	}
 	return chunkIndex{stored, v}, nil
 }
 

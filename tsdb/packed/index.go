@@ -17,7 +17,7 @@ const (
 	maxOffset  = 1<<placeShift - 1
 )
 
-// A chunkIndex lists the original chunks of spans, or else the spans that have a chunk in its view's range.
+// A chunkIndex lists the original chunks of the spans in its view's range.
 type chunkIndex struct {
 	promtsdb.IndexReader
 	view view
@@ -29,20 +29,12 @@ func (x chunkIndex) Series(ref storage.SeriesRef, builder *labels.ScratchBuilder
 	}
 	v, stored, all := x.view, *metas, *metas
 	for _, entry := range stored {
-		hasEndInRange := entry.MinTime >= v.mint || entry.MaxTime <= v.maxt
-		switch {
-		case !entry.OverlapsClosedInterval(v.mint, v.maxt):
-		case v.hasSpans && hasEndInRange:
-			all = append(all, entry)
-		default:
-			before := len(all)
-			var err error
-			if all, err = v.appendChunks(all, entry); err != nil {
-				return err
-			}
-			if v.hasSpans && len(all) > before {
-				all = append(all[:before], entry)
-			}
+		if !entry.OverlapsClosedInterval(v.mint, v.maxt) {
+			continue
+		}
+		var err error
+		if all, err = v.appendChunks(all, entry); err != nil {
+			return err
 		}
 	}
 	*metas = slices.Delete(all, 0, len(stored))
@@ -65,9 +57,10 @@ func (v view) appendChunks(all []chunks.Meta, entry chunks.Meta) ([]chunks.Meta,
 	}
 	d := decoders.Get().(*Decoder)
 	defer decoders.Put(d)
-	if err := d.readTimes(column); err != nil {
+	if err := d.readGrid(column); err != nil {
 		return nil, err
 	}
+	d.fillTimes(0, d.samples)
 	times := d.times
 	for i, count := range d.counts {
 		m := chunks.Meta{Ref: entry.Ref | chunks.ChunkRef(i+1)<<placeShift, MinTime: times[0], MaxTime: times[count-1]}

@@ -195,7 +195,7 @@ func floatsOf(t testing.TB, all []chunks.Meta, mint, maxt int64) (out [][2]int64
 	return out
 }
 
-func TestARangeHasTheSameSeriesAndSamplesInEachForm(t *testing.T) {
+func TestARangeHasTheSameSamplesInEachForm(t *testing.T) {
 	all, rnd := randomSeries(t, 1, 200, true), rand.New(rand.NewPCG(2, 0))
 	plain, b := open(t, all, false), open(t, all, true).Files.(*packed.Block)
 	for range 300 {
@@ -203,19 +203,25 @@ func TestARangeHasTheSameSeriesAndSamplesInEachForm(t *testing.T) {
 		around := some[rnd.IntN(len(some))]
 		mint := []int64{around.MinTime, around.MaxTime + 1, around.MinTime/2 + around.MaxTime/2}[rnd.IntN(3)]
 		maxt := mint + rnd.Int64N(1<<rnd.IntN(36))
-		want, spans := selectWithin(t, plain, mint, maxt), selectWithin(t, b.SpansWithin(mint, maxt), mint, maxt)
+		want, spans := selectWithin(t, plain, mint, maxt), selectWithin(t, b.Spans(), mint, maxt)
 		require.Equal(t, describeAll(want), describeAll(selectWithin(t, b.Within(mint, maxt), mint, maxt)))
-		require.Len(t, spans, len(want))
-		for i, s := range spans {
-			require.Equal(t, floatsOf(t, want[i].chunks, mint, maxt), floatsOf(t, s.chunks, mint, maxt), s.labels)
+		floats := func(all []series) map[string][][2]int64 {
+			found := map[string][][2]int64{}
+			for _, s := range all {
+				if samples := floatsOf(t, s.chunks, mint, maxt); samples != nil {
+					found[s.labels.String()] = samples
+				}
+			}
+			return found
 		}
+		require.Equal(t, floats(want), floats(spans))
 	}
 }
 
 func TestASpanDependsOnlyOnItsChunks(t *testing.T) {
 	all := randomSeries(t, 1, 100, false)
 	spansOf := func(all []series) []series {
-		return selectWithin(t, open(t, all, true).Files.(*packed.Block).SpansWithin(math.MinInt64, math.MaxInt64), math.MinInt64, math.MaxInt64)
+		return selectWithin(t, open(t, all, true).Files.(*packed.Block).Spans(), math.MinInt64, math.MaxInt64)
 	}
 	require.Equal(t, describeAll(spansOf(all)[59:]), describeAll(spansOf(all[59:])))
 }
@@ -294,7 +300,7 @@ func TestTheGoldenBlockIsRestored(t *testing.T) {
 // FuzzSpan requires that a span either fails, or has the same samples in its restored chunks and in each of its ranges.
 func FuzzSpan(f *testing.F) {
 	b := open(f, randomSeries(f, 1, 20, false), true).Files.(*packed.Block)
-	for _, s := range selectWithin(f, b.SpansWithin(math.MinInt64, math.MaxInt64), math.MinInt64, math.MaxInt64) {
+	for _, s := range selectWithin(f, b.Spans(), math.MinInt64, math.MaxInt64) {
 		f.Add(s.chunks[0].Chunk.Bytes(), s.chunks[0].MinTime+1, s.chunks[0].MaxTime-1)
 	}
 	f.Fuzz(func(t *testing.T, data []byte, mint, maxt int64) {

@@ -3,7 +3,6 @@ package packed
 import (
 	"encoding/binary"
 	"math"
-	"slices"
 )
 
 const (
@@ -11,6 +10,8 @@ const (
 	MaxSamples = 1 << 13
 	// rawBits takes the place of an exponent for integers that are the bits of their values.
 	rawBits = 23
+	// maxInterval keeps the times of a run from overflowing twice.
+	maxInterval = 1 << 50
 )
 
 // powers has the powers of ten that are exact.
@@ -24,12 +25,18 @@ type Decoder struct {
 	// Times and Bits have the samples that Decode has selected. Bits has those of float64 values.
 	Times, Bits []int64
 
-	lists                       listReader
-	counts                      []int64 // of the original chunks' samples
-	times, values               []int64
-	lengths, levels, correction []int64 // by run
-	restored                    []byte
+	lists         listReader
+	counts        []int64 // of the original chunks' samples
+	samples       int
+	interval      int64
+	grid, changes runs // of the times, and of the values
+	correction    []int64
+	times, values []int64 // by sample, where they are selected
+	restored      []byte
 }
+
+// runs describes integers that repeat.
+type runs struct{ lengths, levels []int64 }
 
 // Decode selects the samples of a span in an inclusive range, and the last sample before it.
 func (d *Decoder) Decode(span []byte, mint, maxt int64) error {
@@ -38,107 +45,132 @@ func (d *Decoder) Decode(span []byte, mint, maxt int64) error {
 		return ErrMalformed
 	}
 	c := cursor{data: span[2:]}
-	if err := d.readTimes(c.bytes()); err != nil {
+	if err := d.readGrid(c.bytes()); err != nil {
 		return err
 	}
-	if len(d.times) != int(binary.BigEndian.Uint16(span)) {
+	if d.samples != int(binary.BigEndian.Uint16(span)) {
 		return ErrMalformed
 	}
-	from, _ := slices.BinarySearch(d.times, mint)
-	to, isIncluded := slices.BinarySearch(d.times, maxt)
-	if isIncluded {
-		to++
+	to := d.samples
+	if maxt < math.MaxInt64 {
+		to = d.samplesBefore(maxt + 1)
 	}
-	from = min(max(from-1, 0), to)
+	from := min(max(d.samplesBefore(mint)-1, 0), to)
 	d.readValues(&c, from, to)
 	if c.failed || len(c.data) > 0 {
 		return ErrMalformed
 	}
+	d.fillTimes(from, to)
 	d.Times, d.Bits = d.times[from:to], d.values[from:to]
 	return nil
 }
 
-// readTimes sets d.counts and d.times.
-func (d *Decoder) readTimes(column []byte) error {
+// readGrid reads a column of times, which must ascend. The level of each run in d.grid is then its first time.
+func (d *Decoder) readGrid(column []byte) error {
 	c := cursor{data: column}
 	d.counts = resized(d.counts, int(c.unsigned(MaxSamples)))
 	d.lists.read(&c, len(d.counts), d.counts)
-	var n int64
+	d.samples = 0
 	for _, count := range d.counts {
-		if c.failed || count < 1 || count > MaxSamples-n {
+		if c.failed || count < 1 || count > int64(MaxSamples-d.samples) {
 			return ErrMalformed
 		}
-		n += count
+		d.samples += int(count)
 	}
-	if n == 0 {
+	d.interval = c.signed()
+	d.readRuns(&c, &d.grid, d.samples)
+	if c.failed || len(c.data) > 0 || d.interval < 0 || d.interval >= maxInterval {
 		return ErrMalformed
 	}
-	interval := c.signed()
-	d.times = resized(d.times, int(n))
-	d.readRuns(&c, len(d.times), len(d.times))
-	if c.failed || len(c.data) > 0 {
-		return ErrMalformed
-	}
-	at := 0
-	for run, level := range d.levels {
-		t, times := level+int64(at)*interval, d.times[at:at+int(d.lengths[run])]
-		for i := range times {
-			times[i] = t
-			t += interval
-		}
-		at += len(times)
-	}
-	for i := 1; i < len(d.times); i++ {
-		if d.times[i] <= d.times[i-1] {
+	var at, last int64
+	for run, level := range d.grid.levels {
+		first, length := level+at*d.interval, d.grid.lengths[run]
+		end := first + (length-1)*d.interval
+		if run > 0 && first <= last || length > 1 && end <= first {
 			return ErrMalformed
 		}
+		d.grid.levels[run] = first
+		at, last = at+length, end
 	}
 	return nil
 }
 
-// readRuns reads the runs of n integers, and returns their number. It leaves those in d.lengths and d.levels that cover
-// the first wanted integers.
-func (d *Decoder) readRuns(c *cursor, n, wanted int) (runs int) {
-	runs = int(c.unsigned(uint64(n)))
-	d.lengths = resized(d.lengths, min(runs, wanted))
-	d.levels = d.levels[:0]
-	if runs == 0 {
+// samplesBefore returns the number of samples before a time.
+func (d *Decoder) samplesBefore(t int64) int {
+	var n int64
+	for run, first := range d.grid.levels {
+		length := d.grid.lengths[run]
+		if t <= first {
+			break
+		}
+		if t <= first+(length-1)*d.interval {
+			return int(n + (t-first-1)/d.interval + 1)
+		}
+		n += length
+	}
+	return int(n)
+}
+
+// fillTimes sets d.times[from:to].
+func (d *Decoder) fillTimes(from, to int) {
+	d.times = resized(d.times, d.samples)
+	for run, start := 0, 0; start < to; run++ {
+		end := start + int(d.grid.lengths[run])
+		if end > from {
+			skipped := max(from-start, 0)
+			t, times := d.grid.levels[run]+int64(skipped)*d.interval, d.times[start+skipped:min(end, to)]
+			for i := range times {
+				times[i] = t
+				t += d.interval
+			}
+		}
+		start = end
+	}
+}
+
+// readRuns reads the runs of a column, and returns their number. It keeps those that cover the first wanted samples.
+func (d *Decoder) readRuns(c *cursor, into *runs, wanted int) (count int) {
+	n := d.samples
+	count = int(c.unsigned(uint64(n)))
+	into.lengths = resized(into.lengths, min(count, wanted))
+	into.levels = into.levels[:0]
+	if count == 0 {
 		c.fail()
 		return 0
 	}
-	d.lists.read(c, runs-1, d.lengths[:min(runs-1, wanted)])
+	d.lists.read(c, count-1, into.lengths[:min(count-1, wanted)])
 	needed, covered := 0, 0
 	for ; covered < wanted && !c.failed; needed++ {
-		if needed == runs-1 {
-			d.lengths[needed] = int64(n - covered)
-		} else if d.lengths[needed] < 1 || d.lengths[needed] >= int64(n-covered) {
+		if needed == count-1 {
+			into.lengths[needed] = int64(n - covered)
+		} else if into.lengths[needed] < 1 || into.lengths[needed] >= int64(n-covered) {
 			c.fail()
 		}
-		covered += int(d.lengths[needed])
+		covered += int(into.lengths[needed])
 	}
 	if !c.failed {
-		d.levels = resized(d.levels, needed)
-		d.lists.read(c, runs, d.levels)
+		into.levels = resized(into.levels, needed)
+		d.lists.read(c, count, into.levels)
 	}
-	return runs
+	return count
 }
 
 // readValues sets d.values[from:to].
 func (d *Decoder) readValues(c *cursor, from, to int) {
 	exponent, base := c.unsigned(rawBits), c.signed()
-	runs := d.readRuns(c, len(d.times), to)
+	count := d.readRuns(c, &d.changes, to)
 	if exponent != rawBits {
-		d.correction = resized(d.correction, len(d.levels))
-		d.lists.read(c, runs, d.correction)
+		d.correction = resized(d.correction, len(d.changes.levels))
+		d.lists.read(c, count, d.correction)
 	}
 	if c.failed {
 		return
 	}
 	first, at := 0, 0 // the first run that is needed, and its start
-	for ; first < len(d.levels) && at+int(d.lengths[first]) <= from; first++ {
-		at += int(d.lengths[first])
+	for ; first < len(d.changes.levels) && at+int(d.changes.lengths[first]) <= from; first++ {
+		at += int(d.changes.lengths[first])
 	}
-	levels := d.levels[first:]
+	levels := d.changes.levels[first:]
 	if exponent == rawBits {
 		for i := range levels {
 			levels[i] += base
@@ -149,12 +181,12 @@ func (d *Decoder) readValues(c *cursor, from, to int) {
 			levels[i] = decimalBits(base+n, power) + correction[i]
 		}
 	}
-	d.values = resized(d.values, len(d.times))
-	if runs == len(d.times) {
+	d.values = resized(d.values, d.samples)
+	if count == d.samples {
 		copy(d.values[at:], levels)
 		return
 	}
-	repeat(d.values[at:max(at, to)], levels, d.lengths[first:])
+	repeat(d.values[at:max(at, to)], levels, d.changes.lengths[first:])
 }
 
 // repeat fills out with runs, of which the last may be longer. It adds up their differences, because a loop for each run

@@ -40,6 +40,9 @@ func (w *spanWriter) appendTimes(to []byte, counts, times []int64) []byte {
 		w.shifts[i] = times[i] - times[i-1]
 	}
 	interval := median(w.shifts[min(1, len(times)-1):])
+	if interval < 0 || interval >= maxInterval {
+		interval = 0
+	}
 	for i, t := range times {
 		w.shifts[i] = t - int64(i)*interval
 	}
