@@ -301,10 +301,10 @@ func (s *Shipper) wholeBlock(ctx context.Context, dir string, src layout.Source,
 	names, _, err := b.files.Querier.LabelNames(ctx, nil)
 	collides := slices.ContainsFunc(j.names.Affected(), func(name string) bool { return slices.Contains(names, name) })
 	found, searchErr := j.filter.Search(ctx, b.Dir, true)
-	if err = errors.Join(err, searchErr, b.Close()); err != nil || collides || !found.IsEmpty() {
+	if err = errors.Join(err, searchErr, b.Close()); err != nil || collides || !found.IsEmpty() || blockdir.RequirePlain(b.Dir) != nil {
 		return s.merge(ctx, dir, j, []input{in}, pass{})
 	}
-	if in.Longer || blockdir.IsPacked(b.Dir) {
+	if in.Longer {
 		part, err := s.merge(ctx, dir, j, []input{in}, pass{})
 		if err != nil {
 			return built{}, partCopyError{err, layout.PartOf(b.Block)}

@@ -80,6 +80,9 @@ func (t *tenant) merge(ctx context.Context, group concat.Group) error {
 	if isPacked {
 		note.Output = withPackedMark(note.Output)
 	}
+	if isPacked && len(group) == 1 {
+		defer t.d.exemptFromDrops(group.Cost())()
+	}
 	tmp := filepath.Join(t.archive.dir, note.Output.String()+".new"+durable.RemovedSuffix)
 	defer os.RemoveAll(tmp)
 	output, err := t.writeMerged(ctx, group, concat.Output{Dir: tmp, IsPacked: isPacked})
@@ -130,9 +133,7 @@ func (t *tenant) writeMerged(ctx context.Context, group concat.Group, o concat.O
 		needed = stored + temporary
 	}
 	if o.IsPacked && len(group) == 1 {
-		check, needed = t.checkPacking, stored/packingGain+cost.IndexBytes+temporary
-		t.d.addDuplicateBytes(stored + temporary)
-		defer t.d.addDuplicateBytes(-stored - temporary)
+		check, needed = t.packingCheck(), stored/packingGain+cost.IndexBytes+temporary
 	}
 	if err := check(needed); err != nil {
 		return blockSpan{}, err

@@ -33,21 +33,36 @@ func (c *Config) needsPacking(b blockSpan) bool {
 	return b.id != withPackedMark(b.id) && b.maxt <= c.Now().Add(-c.Merges.Age).UnixMilli() && c.mayPack()
 }
 
-// checkPacking is like checkMerge for one plain block. Packing it soon frees space, so it may use all the space that writes
-// leave, and half of their reserve once they are refused. The caller keeps its files from causing a drop.
-func (t *tenant) checkPacking(bytes int64) error {
-	if t.isGone() {
-		return ErrMergeDeferred
-	}
+// packingCheck returns a function like checkMerge for one plain block. Packing it soon frees space, so it may use all the
+// space that writes leave, or half of their reserve if they are already refused.
+func (t *tenant) packingCheck() func(bytes int64) error {
 	c := &t.d.cfg
 	reserve := max(c.MinFree, 0)
 	if c.checkDisk(c.Dir, reserve) != nil {
 		reserve /= 2
 	}
-	if c.checkDisk(c.Dir, reserve+bytes) != nil {
-		return errMergeSpace
+	return func(bytes int64) error {
+		if t.isGone() {
+			return ErrMergeDeferred
+		}
+		if c.checkDisk(c.Dir, reserve+bytes) != nil {
+			return errMergeSpace
+		}
+		return nil
 	}
-	return nil
+}
+
+// exemptFromDrops keeps the files for packing some blocks from causing a drop, until the result is called.
+func (d *DB) exemptFromDrops(cost concat.Cost) (end func()) {
+	const smallFiles = 64 << 10
+	bytes := cost.Bytes + 2*cost.IndexBytes + smallFiles
+	add := func(bytes int64) {
+		d.replacing.Lock()
+		defer d.replacing.Unlock()
+		d.packingBytes.Add(bytes)
+	}
+	add(bytes)
+	return func() { add(-bytes) }
 }
 
 // packAdded replaces an old block that AddBlock has written with a packed one, so that a node can receive more samples than
@@ -56,12 +71,18 @@ func (d *DB) packAdded(dir string, meta promtsdb.BlockMeta) (string, promtsdb.Bl
 	if !d.cfg.needsPacking(spanOf(meta)) {
 		return dir, meta
 	}
+	d.packingAdded.Lock()
+	defer d.packingAdded.Unlock()
+	limits := d.cfg.mergeLimits()
+	limits.HeapBytes /= 2 // a merge may be running
 	in, err := concat.Read(dir)
-	if err != nil || concat.PlanPacking([]concat.Input{in}, d.cfg.mergeLimits()) == nil {
+	if err != nil || concat.PlanPacking([]concat.Input{in}, limits) == nil {
 		return dir, meta
 	}
+	defer d.exemptFromDrops(in.Cost)()
+	hasSpace := func() error { return d.cfg.checkDisk(d.cfg.Dir, max(d.cfg.MinFree, 0)) }
 	to := filepath.Join(filepath.Dir(dir), withPackedMark(meta.ULID).String()+".new"+durable.RemovedSuffix)
-	packedMeta, err := in.Rewrite(d.ctx, concat.Output{Dir: to, IsPacked: true, Proceed: func() error { return nil }})
+	packedMeta, err := in.Rewrite(d.ctx, concat.Output{Dir: to, IsPacked: true, Proceed: hasSpace})
 	if err != nil {
 		d.cfg.Log.Debug("failed to pack an added block, which a merge will try again", "block", meta.ULID.String(), "err", err)
 		_ = os.RemoveAll(to) // the next start tries again

@@ -36,10 +36,11 @@ const maxDrops = 1000
 // Shortage returns how many bytes must be freed to have enough free disk space, and how many to be
 // within the size limit, according to the last measurement. The node keeps twice Config.MinFree free,
 // so that it drops blocks before it refuses samples, plus the space to compact its largest head and any
-// space requested with KeepFree or Reclaim. Temporary files count as free, so that a query causes no drop.
+// space requested with KeepFree or Reclaim. Temporary files count as free, so that a query or a packing
+// causes no drop.
 func (s Space) Shortage() (onDisk, overLimit int64) {
 	c := &s.d.cfg
-	onDisk = max(s.Missing()-s.temporaryBytes(), 0)
+	onDisk = max(s.Missing()-s.temporaryBytes()-s.d.packingBytes.Load(), 0)
 	if c.MaxBytes > 0 {
 		size, _ := s.measured()
 		overLimit = max(size-c.MaxBytes, 0)

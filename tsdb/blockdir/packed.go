@@ -18,16 +18,17 @@ const packedHint = "muster-packed-1:"
 // ErrPacked means that a block must be unpacked for other programs.
 var ErrPacked = errors.New("the block is packed: convert it with `muster tenant unpack`")
 
-// IsPacked reports whether the block in dir has a packed chunk file.
-func IsPacked(dir string) bool { return packed.IsPacked(filepath.Join(dir, ChunksName)) }
-
-// RequirePlain returns ErrPacked for a packed block.
+// RequirePlain returns ErrPacked for a packed block in dir, and another error if it cannot tell.
 func RequirePlain(dir string) error {
-	if IsPacked(dir) {
+	isPacked, err := packed.IsPacked(filepath.Join(dir, ChunksName))
+	if isPacked {
 		return ErrPacked
 	}
-	return nil
+	return err
 }
+
+// IsPacked reports whether the block in dir is known to be packed.
+func IsPacked(dir string) bool { return errors.Is(RequirePlain(dir), ErrPacked) }
 
 func markPacked(meta *promtsdb.BlockMeta, sizes packed.Sizes) {
 	meta.Compaction.Hints = append(meta.Compaction.Hints, fmt.Sprintf("%s%d,%d", packedHint, sizes.Plain, sizes.Unpacked))

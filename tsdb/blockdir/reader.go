@@ -31,8 +31,11 @@ type Reader struct {
 
 // OpenFiles opens the finished block in dir without a querier. The decoder of postings may be nil.
 func OpenFiles(dir string, postings promtsdb.PostingsDecoderFactory) (Files, error) {
-	if !IsPacked(dir) {
+	switch err := RequirePlain(dir); {
+	case err == nil:
 		return promtsdb.OpenBlock(nil, dir, nil, postings)
+	case !errors.Is(err, ErrPacked):
+		return nil, err
 	}
 	b, err := readMeta(dir)
 	if err != nil {

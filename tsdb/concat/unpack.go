@@ -1,6 +1,7 @@
 package concat
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
 	"github.com/muster-metrics/muster/tsdb/blockdir"
@@ -46,16 +46,13 @@ func Unpack(ctx context.Context, b blockdir.Block, parent string) (isNew bool, _
 
 // compare fails unless the directory has a plain block with the same series and chunks.
 func compare(ctx context.Context, b blockdir.Block, dir string) error {
-	original, copied := checksum{hash: xxhash.New()}, checksum{hash: xxhash.New()}
-	if _, err := blockdir.CheckEach(ctx, b.Dir, b.ULID, original.add); err != nil {
+	var original blockdir.SeriesHash
+	if _, err := blockdir.CheckEach(ctx, b.Dir, b.ULID, original.Add); err != nil {
 		return err
 	}
-	_, err := blockdir.CheckEach(ctx, dir, b.ULID, copied.add)
-	if err == nil && (blockdir.IsPacked(dir) || original.hash.Sum64() != copied.hash.Sum64()) {
-		err = errors.New("it is no plain copy")
-	}
+	err := cmp.Or(blockdir.RequirePlain(dir), original.Verify(ctx, dir, b.ULID))
 	if err != nil && ctx.Err() == nil {
-		return fmt.Errorf("%s exists, but %w: remove it and repeat the command", dir, err)
+		return fmt.Errorf("%s is no plain copy (%w): remove it and repeat the command", dir, err)
 	}
 	return err
 }

@@ -4,12 +4,9 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/binary"
-	"errors"
 	"fmt"
 	"slices"
 
-	"github.com/cespare/xxhash/v2"
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
@@ -57,7 +54,7 @@ func (in Input) Rewrite(ctx context.Context, o Output) (promtsdb.BlockMeta, erro
 }
 
 func (g Group) write(ctx context.Context, o Output, describe func(promtsdb.BlockMeta) promtsdb.BlockMeta) (promtsdb.BlockMeta, error) {
-	written := checksum{hash: xxhash.New()}
+	var written blockdir.SeriesHash
 	meta, err := blockdir.Write(o.Dir, blockdir.IDOf(o.Dir), func(dir string) (promtsdb.BlockMeta, error) {
 		w, err := blockdir.NewWriterOf(dir, o.IsPacked, o.SegmentBytes)
 		if err != nil {
@@ -65,7 +62,7 @@ func (g Group) write(ctx context.Context, o Output, describe func(promtsdb.Block
 		}
 		defer w.Close()
 		err = g.eachSeries(ctx, o.Proceed, func(ls labels.Labels, metas []chunks.Meta) error {
-			written.add(ls, metas)
+			written.Add(ls, metas)
 			return w.Add(ls, metas)
 		})
 		if err != nil {
@@ -77,14 +74,7 @@ func (g Group) write(ctx context.Context, o Output, describe func(promtsdb.Block
 	if err != nil {
 		return meta, err
 	}
-	read := checksum{hash: xxhash.New()}
-	if _, err := blockdir.CheckEach(ctx, o.Dir, meta.ULID, read.add); err != nil {
-		return meta, fmt.Errorf("verify the output: %w", err)
-	}
-	if read.hash.Sum64() != written.hash.Sum64() {
-		return meta, errors.New("the output has other series or chunks than were written")
-	}
-	return meta, nil
+	return meta, written.Verify(ctx, o.Dir, meta.ULID)
 }
 
 // eachSeries visits the series of all inputs in label order, each with its chunks in time order.
@@ -149,22 +139,4 @@ func (g Group) describe(meta promtsdb.BlockMeta) promtsdb.BlockMeta {
 		blockdir.Fetched.Mark(&meta)
 	}
 	return meta
-}
-
-// checksum is a hash of the labels and chunks of a block's series.
-type checksum struct {
-	hash *xxhash.Digest
-	buf  []byte
-}
-
-func (c *checksum) add(ls labels.Labels, metas []chunks.Meta) {
-	c.buf = ls.Bytes(c.buf)
-	for _, m := range metas {
-		c.buf = binary.AppendVarint(c.buf, m.MinTime)
-		c.buf = binary.AppendVarint(c.buf, m.MaxTime)
-		c.buf = append(c.buf, byte(m.Chunk.Encoding()))
-		c.buf = append(c.buf, m.Chunk.Bytes()...)
-		_, _ = c.hash.Write(c.buf) // never fails
-		c.buf = c.buf[:0]
-	}
 }

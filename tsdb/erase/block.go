@@ -131,8 +131,10 @@ func ReplacementID(old ulid.ULID) ulid.ULID {
 // Rewrite writes the samples of the block in from that are not deleted to the new directory to, and reads them
 // back. The new block has the ID, time range and hints of meta, and is packed if the old one is. Inspect must have returned Replace.
 func Rewrite(ctx context.Context, from, to string, meta promtsdb.BlockMeta, set deleted.Set, segmentBytes int64) error {
+	var kept blockdir.SeriesHash
+	_, isPacked := blockdir.PackedSizes(meta)
 	_, err := blockdir.Write(to, meta.ULID, func(dir string) (promtsdb.BlockMeta, error) {
-		w, err := blockdir.NewWriterOf(dir, blockdir.IsPacked(from), segmentBytes)
+		w, err := blockdir.NewWriterOf(dir, isPacked, segmentBytes)
 		if err != nil {
 			return meta, err
 		}
@@ -142,14 +144,14 @@ func Rewrite(ctx context.Context, from, to string, meta promtsdb.BlockMeta, set 
 			return meta, err
 		}
 		defer b.Close()
-		if err := copySeries(ctx, w, set.Series(b.AllSeries(ctx))); err != nil {
+		if err := copySeries(ctx, w, &kept, set.Series(b.AllSeries(ctx))); err != nil {
 			return meta, err
 		}
 		written, err := w.Finish(ctx)
 		return blockdir.Inherit(written, meta), err
 	})
 	if err == nil {
-		_, err = blockdir.Check(ctx, to, meta.ULID)
+		err = kept.Verify(ctx, to, meta.ULID)
 	}
 	if err != nil {
 		return fmt.Errorf("rewrite block %s: %w", blockdir.IDOf(from), err)
@@ -157,12 +159,13 @@ func Rewrite(ctx context.Context, from, to string, meta promtsdb.BlockMeta, set 
 	return nil
 }
 
-func copySeries(ctx context.Context, w *blockdir.Writer, all storage.ChunkSeriesSet) error {
+func copySeries(ctx context.Context, w *blockdir.Writer, written *blockdir.SeriesHash, all storage.ChunkSeriesSet) error {
 	var throttle pace.Throttle
 	for ctx.Err() == nil && all.Next() {
 		throttle.Wait()
 		metas, err := storage.ExpandChunks(all.At().Iterator(nil))
 		if err == nil {
+			written.Add(all.At().Labels(), metas)
 			err = w.Add(all.At().Labels(), metas)
 		}
 		if err != nil {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -30,16 +31,18 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// IsPacked reports whether the chunk files in a directory are packed. It returns false if they cannot be read.
-func IsPacked(chunksDir string) bool {
-	f, err := os.Open(filepath.Join(chunksDir, fileName))
-	if err != nil {
-		return false
-	}
-	defer f.Close() // it was only read
+// IsPacked reports whether the chunk files in a directory are packed. Missing and short files are not.
+func IsPacked(chunksDir string) (bool, error) {
 	var start [len(header)]byte
-	_, err = io.ReadFull(f, start[:])
-	return err == nil && string(start[:]) == header
+	f, err := os.Open(filepath.Join(chunksDir, fileName))
+	if err == nil {
+		defer f.Close() // it is only read
+		_, err = f.ReadAt(start[:], 0)
+	}
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.EOF) {
+		return false, nil
+	}
+	return string(start[:]) == header, err
 }
 
 // recordBytes returns the size of a record with that much data.

@@ -182,7 +182,7 @@ func (d *Decoder) readValues(c *cursor, from, to int) {
 		}
 	}
 	d.values = resized(d.values, d.samples)
-	if count == d.samples {
+	if len(d.changes.levels) == to { // each run starts a sample later
 		copy(d.values[at:], levels)
 		return
 	}
