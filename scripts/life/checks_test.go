@@ -64,6 +64,7 @@ func (c *cluster) recover() {
 	c.await("the stores have all replicas and no expired sample", blockTimeout, func() error { return c.checkStores(now) })
 	c.await("tenants with three replicas tolerate a failure", recoveryTimeout, c.checkTolerance)
 	c.await("cluster verify passes", blockTimeout, c.verify)
+	c.noteMixedReplicas()
 	c.awaitHistory(c.tenants[c.notes%len(c.tenants)])
 	for _, t := range c.tenants {
 		t.change(func() { t.copies = c.factors[t.ring] })

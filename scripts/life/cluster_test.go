@@ -101,6 +101,8 @@ type cluster struct {
 	unknownUntil time.Time
 	// These count the simulated Compactor's merges, and the complete and the other results of queryHistory.
 	thanosCompactions, completeHistory, incompleteHistory atomic.Int64
+	// These count the recoveries with both packed and plain replicas, and the final deletions that overlap a packed block.
+	mixedRecoveries, packedDeletions int
 	// unrepaired names the nodes that have had a fault since the last call of recover.
 	unrepaired    map[string]bool
 	alertmanagers notify.Alertmanagers
@@ -203,7 +205,7 @@ func (c *cluster) newNode() *node {
 	n.cfg.Collections = n.memory.collections
 	n.cfg.SeriesBytes = seriesBytes
 	n.cfg.Fsync = n.fsync
-	n.cfg.Merges = c.merges
+	c.assignMerges(n)
 	n.cfg.Alertmanagers = c.alertmanagers
 	n.cfg.Purge.DeleteDelay = c.deleteDelay
 	if c.noBucket {

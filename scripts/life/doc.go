@@ -13,6 +13,11 @@
 //
 // The nodes merge their local blocks into four and eight hours. A run of several days fails without such a merge.
 //
+// The nodes pack blocks after four hours, but one member only after twelve, so queries and repairs compare packed with
+// plain replicas. A run of several days fails unless a block was packed and a recovery has had replicas of both kinds.
+// It ends with conflicting values for packed samples, and with the repair of a packed block's truncated chunk file.
+// TestALaterBucketGetsPlainBlocks adds a bucket to nodes that have packed blocks.
+//
 // The nodes fold even the smallest selectors. Two of three nodes divide their folds among the members.
 //
 // A simulated Compactor merges adjacent and overlapping blocks in the bucket, marks them and deletes
@@ -174,8 +179,8 @@
 //
 // In make mutations, TestSabotageIsCaught breaks quorum counting, repair, uploads, the warning about
 // dropped blocks, early compaction, the check of the gateway's blocks, the claim on the bucket, the search for missing
-// blocks, the takeover of rule groups, the status of links, label lookups, exports and the comparison of hashes in a fold
-// in turn, and expects the matching check to fail.
+// blocks, the takeover of rule groups, the status of links, label lookups, exports, the comparison of hashes in a fold
+// and a value of a packed block in turn, and expects the matching check to fail.
 // TestSabotagedAlertingIsCaught does the same for the checks of alerts and of the calm mode,
 // TestTheModelNeedsEachRule for the rules that the model in cluster/health checks, and
 // TestEachSafeguardHasATest for the safeguards of sweeps and of the read index.

@@ -38,8 +38,8 @@ type journal struct {
 	ticks atomic.Int64 // minutes elapsed on the virtual clock
 	// These count the log lines about work in the bucket. Unlike metrics, they survive restarts.
 	nodeCompactions, nodeErasures, nodeSweeps atomic.Int64
-	// localMerges counts the log lines about merged local blocks.
-	localMerges atomic.Int64
+	// localMerges counts the log lines about merged local blocks, and packedMerges those with a packed output.
+	localMerges, packedMerges atomic.Int64
 
 	lock        sync.Mutex
 	timeline    []string

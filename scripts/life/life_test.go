@@ -138,6 +138,7 @@ func TestLife(t *testing.T) {
 			x.longest = day
 			x.play(names, func(int) bool { return time.Since(testkit.Epoch) < time.Duration(*daysFlag)*day-2*blockDuration })
 			x.useAllSlots()
+			c.disturbPackedBlocks(names)
 		}
 		c.historyNode()
 		samples := c.finish()

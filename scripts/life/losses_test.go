@@ -151,6 +151,11 @@ func (x *chaos) deleteFiles() {
 			require.NoError(x.t, os.RemoveAll(path))
 		}
 	}
+	x.startDamaged(n)
+}
+
+// startDamaged starts a node that has lost files of the first tenant, and removes the blocks that it quarantines.
+func (x *chaos) startDamaged(n *node) {
 	x.start(n)
 	x.await("a read finds the damage", time.Hour, func() error { return x.tenants[0].collectNode(n, found{}) })
 	x.sleep(10 * time.Minute) // Wait for the node to report its missing samples to the leader in a heartbeat.

@@ -23,6 +23,9 @@ func (l *nodeLog) noteMerge(line []byte) {
 	switch {
 	case bytes.Contains(line, []byte("merged local blocks")):
 		l.journal.localMerges.Add(1)
+		if bytes.Contains(line, []byte("packed=true")) {
+			l.journal.packedMerges.Add(1)
+		}
 	case bytes.Contains(line, []byte("failed to merge local blocks")):
 		l.journal.fail("%s: %s", l.node, line)
 	}
@@ -33,4 +36,5 @@ func (c *cluster) checkMerges() {
 	if c.localMerges.Load() == 0 {
 		c.fail("no node has merged local blocks")
 	}
+	c.checkPacking()
 }

@@ -41,18 +41,26 @@ func (x *chaos) growAtLimit() {
 
 // sendConflicts sends other values for acknowledged samples that one replica has missed. The values must
 // be refused, must appear in no complete result, and must disappear from the stores.
-func (x *chaos) sendConflicts() {
+func (x *chaos) sendConflicts() { x.sendConflictsAfter(0, func(*tenant, scrape) {}) }
+
+// sendConflictsAfter is sendConflicts for samples of a given age. The replica stays down until wait returns.
+func (x *chaos) sendConflictsAfter(lateness time.Duration, wait func(*tenant, scrape)) {
 	x.settle()
 	t := x.tenants[0]
 	name := pick(x, t.placement().Nodes)
 	n := x.nodes[slices.IndexFunc(x.nodes, func(n *node) bool { return n.cfg.Name == name })]
 	x.note("%s misses samples, and then gets conflicting values", n)
 	x.stop(n)
-	missed := t.sendNewSeries(0)
+	missed := t.sendNewSeries(lateness)
 	x.await("the samples are acknowledged", failoverTimeout, t.checkSent)
+	wait(t, missed)
 	x.start(n)
 	for range 30 { // The values must arrive after the node has started, and before its repair.
-		if status, text := t.post(pick(x, x.except(n)), t.request("m", -1, missed), 0); status != http.StatusBadRequest && status != http.StatusServiceUnavailable {
+		through := pick(x, x.except(n))
+		if lateness > 0 { // After a long outage, values sent through another node may not reach n.
+			through = n
+		}
+		if status, text := t.post(through, t.request("m", -1, missed), 0); status != http.StatusBadRequest && status != http.StatusServiceUnavailable {
 			x.fail("conflicting values got status %d: %s", status, text)
 		}
 		x.sleep(time.Second)

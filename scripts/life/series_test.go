@@ -86,6 +86,9 @@ func (x *chaos) deleteSeries(t *tenant, final bool) *deletion {
 	args := []string{"series", "delete", "--tenant", t.name, selector, "--start", strconv.FormatInt(start.Unix(), 10), "--end", strconv.FormatInt(end.Unix(), 10), "-o", "json"}
 	if final {
 		args = append(args, "--now")
+		if anyOverlaps(t.archived(true, x.nodes...), d.from, d.to) {
+			x.packedDeletions++
+		}
 	}
 	var made struct{ ID json.Number }
 	require.NoError(x.t, json.Unmarshal([]byte(x.operate(args...)), &made))
