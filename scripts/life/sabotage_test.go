@@ -74,6 +74,11 @@ func TestSabotageIsCaught(t *testing.T) {
 			"cluster/read/digests.go", "agree = agree && members[m].chunks(at[m]) == chunks", "_ = m",
 			strings.Repeat("conflict,stop,", 3) + "conflict", "FAILED: a folded result from n. differs",
 		},
+		"a span restores a wrong value": {
+			"tsdb/fold/decoder.go", "from, times := len(out), d.spans.Times",
+			"from, times := len(out), d.spans.Times\n\tif len(times) > 0 {\n\t\td.spans.Bits[len(times)/2] ^= 1 << 40\n\t}",
+			strings.Repeat("stop,", 19) + "stop", "FAILED: a (folded result from|result from the summaries of|cached graph from) n. differs",
+		},
 		"the shortest keep applies instead of the first match": {
 			"cluster/state/seriesretention.go", "if earlier.GetKeepMs() <= entries[i].GetKeepMs() ||", "if true ||",
 			"keep", "FAILED: .* differs from the ledger: .* acknowledged samples",
