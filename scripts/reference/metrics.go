@@ -21,7 +21,7 @@ Each node serves these metrics at ` + "`/metrics`" + ` on port 10902. A metric w
 `
 
 // notMetrics lists the strings in the program that only look like the name of an exported metric.
-var notMetrics = []string{"muster_probe", "muster_selftest", "muster_as_stored", "muster_rule_group_evaluated", "muster_rule_group_partly_evaluated"}
+var notMetrics = []string{"muster_probe", "muster_selftest", "muster_as_spans", "muster_as_stored", "muster_rule_group_evaluated", "muster_rule_group_partly_evaluated"}
 
 type metric struct {
 	name, kind, help string

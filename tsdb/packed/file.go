@@ -60,7 +60,7 @@ type fileWriter struct {
 }
 
 func createFile(chunksDir string) (*fileWriter, error) {
-	if err := os.MkdirAll(chunksDir, 0o777); err != nil {
+	if err := os.MkdirAll(chunksDir, 0o750); err != nil {
 		return nil, err
 	}
 	file, err := os.Create(filepath.Join(chunksDir, fileName))
