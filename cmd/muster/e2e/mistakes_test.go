@@ -125,6 +125,7 @@ var offlineMistakes = []mistake{
 	{verb: "server", usage: "--tsdb.block-duration 1s|--log.level loud|--init --cluster-secret-file f|--bootstrap-expect 3|--join h:1|--join h:1:2|--grpc.tls perhaps|--max-request-bytes much|--memory-budget much|--memory-budget 1MiB|--objstore.config a --objstore.config-file b|--tracing.config a --tracing.config-file b|--tracing.config '{type: ZIPKIN}'|--tracing.config '{type: OTLP, config: {client_type: http}}'|--tracing.config '{type: OTLP, config: {client_type: udp}}'|--tracing.config '{type: OTLP, config: {colour: red}}'"},
 	{verb: "ring simulate", usage: "--nodes 0|--slots 12|--weights a"},
 	{verb: "snapshot inspect", good: "DIR/a.snapshot", notFound: "DIR/nosuch", usage: "DIR/field.yaml"},
+	{verb: "tenant unpack", good: "DIR DIR/plain", notFound: "DIR/nosuch DIR/plain"},
 	{verb: "secret new"},
 	{verb: "demo", usage: "--nodes 0"},
 	{verb: "health"}, // the health command contacts a server but needs no authentication
