@@ -70,6 +70,40 @@ func TestAShippedPartIsNotUploadedAgainWithoutItsVotes(t *testing.T) {
 	})
 }
 
+// fillDisk fails all writes, by a file in place of the directory.
+func fillDisk(n *shiptest.Member) {
+	n.Config().CheckSpace = func(int64) error {
+		return errors.Join(errors.New("disk is full"), os.RemoveAll(n.ScratchDir()), os.WriteFile(n.ScratchDir(), nil, 0o600))
+	}
+}
+
+// A packed block needs space for a plain copy of the window.
+func TestALostWindowOfPackedBlocksIsUploadedOnceTheReserveIsFree(t *testing.T) {
+	withOneConflict(t, 2, 0, -1, func(t *testing.T, c *shiptest.Cluster) {
+		requireMajorityUploaded(c, t)
+		loss := c.Lose(t, 2*shiptest.Hour)
+		for _, n := range c.Nodes {
+			n.MustMerge(t, 0, 4*shiptest.Hour, true)
+			n.Learn(t, loss)
+			fillDisk(n)
+		}
+		c.Run(t, 30*time.Minute)
+		time.Sleep(24 * time.Hour)
+		c.Run(t, 15*time.Minute)
+		require.Equal(t, []int{1, 1, 1}, c.Pending(t))
+
+		for _, n := range c.Nodes {
+			require.NoError(t, os.RemoveAll(n.ScratchDir()))
+			n.Config().CheckSpace = func(int64) error { return errors.New("only the reserve is free") }
+		}
+		c.Run(t, 30*time.Minute)
+		require.Equal(t, []int{0, 0, 0}, c.Pending(t))
+		blocks, err := tsdb.BlocksWithin(c.Root(), 2*shiptest.Hour, 2*shiptest.Hour)
+		require.NoError(t, err)
+		require.NotEmpty(t, blocks)
+	})
+}
+
 func TestALostWindowIsUploadedFromFullDisks(t *testing.T) {
 	shiptest.WithAndWithout(t, "merges", func(t *testing.T, merges bool) {
 		withOneConflict(t, 2, 0, -1, func(t *testing.T, c *shiptest.Cluster) { // no node is in the minority
@@ -77,12 +111,11 @@ func TestALostWindowIsUploadedFromFullDisks(t *testing.T) {
 			loss := c.Lose(t, 2*shiptest.Hour)
 			for _, n := range c.Nodes {
 				if merges {
+					n.MergesPlain = true
 					n.MustMerge(t, 0, 4*shiptest.Hour, true)
 				}
 				n.Learn(t, loss)
-				n.Config().CheckSpace = func(int64) error { // a file in place of the directory fails all writes
-					return errors.Join(errors.New("disk is full"), os.RemoveAll(n.ScratchDir()), os.WriteFile(n.ScratchDir(), nil, 0o600))
-				}
+				fillDisk(n)
 			}
 			c.Run(t, 30*time.Minute)
 			time.Sleep(24 * time.Hour)

@@ -31,6 +31,9 @@ type Cluster struct {
 
 // Member is a node of a Cluster.
 type Member struct {
+	// MergesPlain keeps MergeLocally from packing, as before cluster version 11.
+	MergesPlain bool
+
 	*ship.Shipper
 	cluster *Cluster
 	Src     layout.Source

@@ -68,7 +68,7 @@ func (m *Member) MergeLocally(t *testing.T, mint, maxt int64, hasBucket bool) (u
 	group := concat.Plan(inputs, concat.Limits{Bytes: math.MaxInt64, HeapBytes: math.MaxInt64})[0]
 	id := group.NewID()
 	install := func() error {
-		_, err := group.Write(t.Context(), concat.Output{Dir: filepath.Join(m.Src.Dir, id.String()), IsPacked: true, Proceed: func() error { return nil }})
+		_, err := group.Write(t.Context(), concat.Output{Dir: filepath.Join(m.Src.Dir, id.String()), IsPacked: !m.MergesPlain, Proceed: func() error { return nil }})
 		for _, in := range group {
 			require.NoError(t, os.RemoveAll(in.Dir))
 		}
