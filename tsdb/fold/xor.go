@@ -16,7 +16,7 @@ const xorPadding = 64
 // xorSamples returns the number of samples in an XOR chunk.
 func xorSamples(data []byte) int { return int(binary.BigEndian.Uint16(data)) }
 
-// bitsAt returns a word whose first 57 bits are those from a position on.
+// bitsAt returns the bits from a position on. Only the first 57 are valid.
 func bitsAt(b []byte, at uint) uint64 {
 	i := at / 8
 	return binary.BigEndian.Uint64(b[i:i+8]) << (at % 8)

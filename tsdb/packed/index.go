@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/index"
 )
 
-// The reference of a restored chunk is that of its span, plus its number in the span from 1 on, shifted by placeShift.
+// The reference of a restored chunk has its span's offset in the low bits, and its number in the span, from 1, above them.
 const (
 	placeShift = 48
 	maxOffset  = 1<<placeShift - 1

@@ -22,7 +22,7 @@ func decimalBits(n int64, power float64) int64 { return int64(math.Float64bits(f
 
 // A Decoder holds the samples of one span at a time.
 type Decoder struct {
-	// Times and Bits have the samples that Decode has selected. Bits has those of float64 values.
+	// Times and Bits have the samples that Decode has selected. Bits has each value as math.Float64bits.
 	Times, Bits []int64
 
 	lists         listReader
@@ -128,7 +128,7 @@ func (d *Decoder) fillTimes(from, to int) {
 	}
 }
 
-// readRuns reads the runs of a column, and returns their number. It keeps those that cover the first wanted samples.
+// readRuns reads the runs of a column, and returns their number. It keeps the runs that cover the first wanted samples.
 func (d *Decoder) readRuns(c *cursor, into *runs, wanted int) (count int) {
 	n := d.samples
 	count = int(c.unsigned(uint64(n)))

@@ -62,7 +62,7 @@ func unpackTenant(c *cli.Context, std stdio, from, to string) error {
 	if wantsJSON(c) {
 		return std.json(out)
 	}
-	std.printf("%s has %d samples in %s, of which %d are new\n", to, out.Samples, display.Plural(out.Blocks, "plain block"), out.New)
+	std.printf("%s has copies of the source's %d samples in %s, of which %d are new\n", to, out.Samples, display.Plural(out.Blocks, "plain block"), out.New)
 	std.notef("these are one node's blocks, without its last hours and with deleted series that are not erased yet; `muster tenant export` reads a whole tenant\n")
 	return nil
 }
