@@ -43,8 +43,12 @@ func (s *Shipper) checkVoters(ctx context.Context, dir string, j job, inputs []i
 	if len(absent) > 0 && s.cfg.Members.CanOutvote(j.Window, absent) {
 		return errNoVote
 	}
-	// One vote cannot reverse a majority, and a merge with voteOnly inputs counts absent votes itself.
-	if len(absent) < 2 || slices.ContainsFunc(inputs, input.isVoteOnly) {
+	nodes := map[string]bool{}
+	for _, in := range inputs {
+		nodes[in.node] = true
+	}
+	// One vote can only undo a majority that needs three other nodes. A merge with voteOnly inputs counts absent votes itself.
+	if len(absent) == 0 || len(absent) == 1 && len(nodes) < 3 || slices.ContainsFunc(inputs, input.isVoteOnly) {
 		return nil
 	}
 	_, err := s.merge(ctx, dir, j, inputs, pass{dryRun: true})

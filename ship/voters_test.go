@@ -119,6 +119,24 @@ func TestAnUploadWaitsForReplicasThatCanReverseAVote(t *testing.T) {
 	})
 }
 
+// A move of the slot has left the refused value on two nodes, and one replica with the acknowledged value is down.
+func TestAnUploadWaitsForAReplicaThatCanDrawLevel(t *testing.T) {
+	testkit.Long(t)
+	synctest.Test(t, func(t *testing.T) {
+		c, mint := shiptest.NewCluster(t, t.TempDir(), 4), time.Now().UnixMilli()
+		time.Sleep(5 * time.Hour)
+		for i, v := range []float64{9, 9, 5, 5} {
+			n := c.Nodes[i]
+			contest(n, t, mint, "m", v)
+			contest(n, t, mint+2*shiptest.Hour, "agreed", 1)
+			n.Config().Members, n.Down = fiveReplicas{Members: n.Config().Members}, i == 3
+		}
+		c.Run(t, 22*time.Minute)
+		require.Contains(t, uploaded(c, t), `"agreed"} 1`, "a window without conflicts does not wait")
+		require.NotContains(t, uploaded(c, t), `"m"} 9`)
+	})
+}
+
 func TestAnUploadWaitsForAReplicaThatReturnedBeforeTheWindowWasDue(t *testing.T) {
 	shiptest.WithClusters(t, func(t *testing.T, c *shiptest.Cluster, mint int64) {
 		contest(c.Nodes[0], t, mint, "m", 9)

@@ -13,7 +13,7 @@ import (
 // Judge, and counted lists the stores that the poll has accounted for.
 func AbsentVoters(parts []Part, series ring.Key, t int64, counted []ring.Store) (most int, silent bool) {
 	for _, p := range parts {
-		if t < p.Period.Begin || t > p.Period.End || p.Span != nil && !slices.Contains(p.Span.Slots, series.Slot(p.Table().Slots())) {
+		if !p.includes(series, t) {
 			continue
 		}
 		absent := 0
@@ -25,6 +25,25 @@ func AbsentVoters(parts []Part, series ring.Key, t int64, counted []ring.Store) 
 		most = max(most, absent)
 	}
 	return most, silent
+}
+
+// ReplicaSets returns the replicas of each epoch that can have stored a series' sample. The parts come from Judge.
+func ReplicaSets(parts []Part, series ring.Key, t int64) (sets [][]ring.Store) {
+	for _, p := range parts {
+		if !p.includes(series, t) {
+			continue
+		}
+		var stores []ring.Store
+		for _, r := range p.Replicas {
+			stores = append(stores, r.Store)
+		}
+		sets = append(sets, stores)
+	}
+	return sets
+}
+
+func (p Part) includes(series ring.Key, t int64) bool {
+	return p.Period.Begin <= t && t <= p.Period.End && (p.Span == nil || slices.Contains(p.Span.Slots, series.Slot(p.Table().Slots())))
 }
 
 // CanOutvote reports whether the absent members alone can have acknowledged a sample of a tenant for

@@ -109,7 +109,12 @@ func (f *windowFetch) poll(ctx context.Context, d dispute, each func(conflict) e
 		if !inSlots(hash) { // the hash filter does not apply to the head
 			return nil
 		}
-		c.absent, c.silent = coverage.AbsentVoters(parts, ring.KeyOf(ring.TenantHash(d.key.Tenant), hash), c.Time, c.storesOf(c.Voters()|c.Abstainers()))
+		series := ring.KeyOf(ring.TenantHash(d.key.Tenant), hash)
+		for _, replicas := range coverage.ReplicaSets(parts, series, c.Time) {
+			c.ReplicaSets = append(c.ReplicaSets, c.Nodes(func(set int) bool { return slices.Contains(replicas, stores[set]) }))
+		}
+		c.Count()
+		c.absent, c.silent = coverage.AbsentVoters(parts, series, c.Time, c.storesOf(c.Voters()|c.Abstainers()))
 		return each(c)
 	})
 }

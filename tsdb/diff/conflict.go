@@ -104,6 +104,16 @@ func (c *Conflict) Sets(nodes uint32) (indexes []int) {
 	return indexes
 }
 
+// Nodes returns the nodes in the poll whose series sets, given by index, match a condition.
+func (c *Conflict) Nodes(matches func(set int) bool) (nodes uint32) {
+	for bit, i := range c.sets {
+		if matches(i) {
+			nodes |= 1 << min(bit, 31)
+		}
+	}
+	return nodes
+}
+
 // Decided reports whether the result stands although the given number of replicas could not vote.
 func (c *Conflict) Decided(absent int) bool {
 	return !slices.ContainsFunc(c.Values, func(v vote.Value) bool { return !v.Outvoted && v.Lead < absent })

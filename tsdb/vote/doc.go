@@ -6,6 +6,9 @@
 // value is on fewer nodes. A node votes only for values that it received from a sender: if fetched
 // samples counted, a repair could give the refused value a majority.
 //
+// After a move of its slot, a retry can leave a refused value on a second node. Only a repair knows the epochs, and counts
+// the votes in each. Until its ruling, queries report a tie.
+//
 // A repair stores the result of a poll as rulings: chunks with one sample and a Mark, in a block of
 // their own. No existing file changes, so a crash leaves either the ruling or the difference that
 // caused the poll. Reads apply the rulings (Apply), which expire like other samples.

@@ -12,7 +12,10 @@ import (
 
 // Poll holds the values of one series and timestamp. Its sets of nodes have one bit per node.
 type Poll struct {
-	Values   []Value
+	Values []Value
+	// ReplicaSets, if known, has the nodes of each epoch that can have stored the sample.
+	ReplicaSets []uint32
+
 	outvoted []uint64 // values that lost an earlier poll
 	tied     uint32   // nodes that have a Tied ruling
 }
@@ -107,10 +110,27 @@ func (p *Poll) compare(v, o Value) (lead int, outvoted bool) {
 		lead = size(v.Holders) - size(o.Holders)
 		return lead, lead < 0
 	}
-	if lead = size(v.Voters) - size(o.Voters); lead <= 0 || size(v.Voters) < 2 {
-		return -1, lead < 0
+	votes, against := size(v.Voters), size(o.Voters)
+	if min(votes, against) >= 2 && len(p.ReplicaSets) > 0 {
+		votes, against = p.mostInOneEpoch(v.Voters), p.mostInOneEpoch(o.Voters)
 	}
-	return lead - size(p.Abstainers()), false
+	if votes <= against || votes < 2 {
+		return -1, votes < against
+	}
+	// Absent replicas must not be able to draw level: with voters from several epochs, the smaller group can be the quorum.
+	return votes - against - max(size(p.Abstainers()), 1), false
+}
+
+// mostInOneEpoch returns the most voters that can have stored one write. A voter of no known epoch counts in each.
+func (p *Poll) mostInOneEpoch(voters uint32) (most int) {
+	unknown := voters
+	for _, replicas := range p.ReplicaSets {
+		unknown &^= replicas
+	}
+	for _, replicas := range p.ReplicaSets {
+		most = max(most, size(voters&replicas|unknown))
+	}
+	return most
 }
 
 // margin returns how many more nodes vote for v than have only o.

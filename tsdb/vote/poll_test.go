@@ -20,7 +20,9 @@ func TestAPollIsCertainOnlyOfValuesThatCannotHaveBeenRefused(t *testing.T) {
 		{"o5 o9", 0, nil},
 		{"o5 o9 c9 c9", 0, nil},
 		{"c5 c5 o9", 0, nil},
+		{"o5 o9 o9", 1, nil},
 		{"o5 o9 o9", 2, nil},
+		{"o5 o9 o9 o9", 1, []uint64{9}},
 		{"o5 o9 o9 t5t9 t5t9", 0, nil},
 		{"o9t5t9", 0, nil},
 		{"o5 o5t5t9 o9t5t9", 0, []uint64{5}},
@@ -47,5 +49,24 @@ func TestAPollIsCertainOnlyOfValuesThatCannotHaveBeenRefused(t *testing.T) {
 			}
 		}
 		require.Equal(t, c.certain, certain, c.nodes)
+	}
+}
+
+func TestVotesFromDifferentEpochsDoNotAddUp(t *testing.T) {
+	for _, c := range []struct {
+		name     string
+		sets     []uint32
+		outvoted []bool
+	}{
+		{"unknown epochs", nil, []bool{true, false}},
+		{"one epoch", []uint32{0b11111}, []bool{true, false}},
+		{"a retry in each epoch", []uint32{0b00111, 0b01011, 0b10011}, []bool{false, true}},
+		{"voters of no known epoch", []uint32{0b00111}, []bool{true, false}},
+	} {
+		p := Poll{ReplicaSets: c.sets}
+		p.Add(5, 0b00011, nil)
+		p.Add(9, 0b11100, nil)
+		p.Count()
+		require.Equal(t, c.outvoted, []bool{p.Values[0].Outvoted, p.Values[1].Outvoted}, c.name)
 	}
 }
