@@ -201,7 +201,6 @@ func (c *cluster) newNode() *node {
 		ChunkFileBytes: 128 << 10, ProcessLimits: c.limits,
 		Bucket: bucketIn(c.bucket()), WrapBucket: c.wrapBucket,
 	}}
-	n.cfg.PacksBlocks = true
 	n.cfg.MemoryBudget, n.cfg.MemoryInUse = memoryBudget, n.memory.inUse
 	n.cfg.Collections = n.memory.collections
 	n.cfg.SeriesBytes = seriesBytes

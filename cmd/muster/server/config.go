@@ -96,7 +96,6 @@ type Config struct {
 	Summaries        prom.SummaryLimits
 	FoldsAll         bool // see prom.Config
 	FoldsOnMembers   bool // likewise
-	PacksBlocks      bool // see tsdb.Config.MayPack; only scripts/life sets it, until its votes on packed blocks pass
 	Purge            PurgeConfig
 	Merges           tsdb.MergeSchedule
 	ChunkFileBytes   int64           // size of the chunk files of a block; see tsdb.Config
