@@ -98,7 +98,7 @@ test-thanos: build ## run the tests with a real Thanos, which must be on the PAT
 	@scripts/programs.sh $(BUILD) prometheus promtool
 	TEST_LONG=1 scripts/marked.sh Thanos $(INTEGRATION)
 
-LIFE_faults = -test.run '^TestLife$$' -days $(or $(DAYS),7)
+LIFE_faults = -test.run '^Test(Life|ALaterBucketGetsPlainBlocks)$$' -days $(or $(DAYS),7)
 LIFE_calm = -test.run '^TestCalm$$' -hours $(or $(HOURS),3)
 
 .PHONY: life

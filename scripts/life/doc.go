@@ -15,8 +15,8 @@
 //
 // The nodes pack blocks after four hours, but one member only after twelve, so queries and repairs compare packed with
 // plain replicas. A run of several days fails unless a block was packed and a recovery has had replicas of both kinds.
-// It ends with conflicting values for packed samples, and with the repair of a packed block's truncated chunk file.
-// TestALaterBucketGetsPlainBlocks adds a bucket to nodes that have packed blocks.
+// It ends with conflicting values for packed samples, their erasure, and the repair of a packed block's truncated chunk
+// file. Then TestALaterBucketGetsPlainBlocks adds a bucket to nodes that have packed blocks.
 //
 // The nodes fold even the smallest selectors. Two of three nodes divide their folds among the members.
 //

@@ -1,6 +1,7 @@
 package life
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -77,11 +78,17 @@ func (c *cluster) checkPacking() {
 	}
 }
 
-// disturbPackedBlocks aims the actions files and conflict at packed blocks, if the run has them. It has its own random stream.
+// disturbPackedBlocks aims the actions conflict, series and files at packed blocks, if the run has them. It has its own random stream.
 func (c *cluster) disturbPackedBlocks(names []string) {
 	x := &chaos{cluster: c, random: rand.New(rand.NewPCG(*seedFlag, 8)), longest: time.Hour}
 	if slices.Contains(names, "conflict") {
+		// The replica's outage moves its slots. After a second move within the samples' age, no vote could decide; see package vote.
+		x.recover()
+		x.sleep(shortMerges.Age + time.Hour)
 		x.sendConflictsAfter(shortMerges.Age, x.awaitPacked)
+	}
+	if slices.Contains(names, "series") {
+		x.erasePackedSamples()
 	}
 	if slices.Contains(names, "files") {
 		x.damagePackedBlock()
@@ -108,6 +115,36 @@ func hasSeries(b blockdir.Block, series *labels.Matcher) bool {
 	}
 	defer open.Close()
 	return open.Querier.Select(context.Background(), false, nil, series).Next()
+}
+
+// erasePackedSamples deletes some series of the newest packed block.
+// They must leave the packed blocks, and the other samples must stay.
+func (x *chaos) erasePackedSamples() {
+	x.recover()
+	t := x.tenants[0]
+	var block blockdir.Block
+	var series *labels.Matcher
+	digit := x.random.IntN(10)
+	x.await("a packed block has series to delete", blockTimeout, func() error {
+		digit = (digit + 1) % 10
+		series = labels.MustNewMatcher(labels.MatchRegexp, "id", ".*"+strconv.Itoa(digit))
+		blocks := slices.DeleteFunc(t.archived(true, x.running()...), func(b blockdir.Block) bool { return !hasSeries(b, series) })
+		if len(blocks) == 0 {
+			return errors.New("none has")
+		}
+		block = slices.MaxFunc(blocks, func(a, b blockdir.Block) int { return cmp.Compare(a.MinTime, b.MinTime) })
+		return nil
+	})
+	from, to := block.MinTime, block.MaxTime-1
+	x.deleteBetween(t, digit, time.UnixMilli(from), time.UnixMilli(block.MaxTime).Add(time.Second), true)
+	x.await("the packed samples are erased", 2*blockTimeout, func() error {
+		blocks := t.archived(true, x.running()...)
+		if slices.ContainsFunc(blocks, func(b blockdir.Block) bool { return from <= b.MinTime && b.MaxTime-1 <= to && hasSeries(b, series) }) {
+			return errors.New("a packed block still has them")
+		}
+		return nil
+	})
+	x.recover()
 }
 
 // damagePackedBlock cuts the chunk file of a node's largest packed block in half. The repair must restore its samples.

@@ -72,13 +72,19 @@ func (x *chaos) deleteOrUndo() (*tenant, *deletion) {
 // deleteSeries deletes up to half a day of some series, or up to an hour of all.
 func (x *chaos) deleteSeries(t *tenant, final bool) *deletion {
 	end, span := time.Now().Add(-time.Second-x.upTo(pick(x, []time.Duration{time.Second, 6 * time.Hour}))), day/2
-	d := &deletion{digit: x.random.IntN(10), made: time.Now(), pending: !final, hiddenFrom: never, restoredFrom: never}
-	selector := fmt.Sprintf(`m{id=~".*%d"}`, d.digit)
+	digit := x.random.IntN(10)
 	if x.oneIn(5) {
-		d.digit, selector, span = -1, `{__name__=~".+"}`, time.Hour
+		digit, span = -1, time.Hour
 	}
-	start := end.Add(-x.upTo(span))
-	if d.digit < 0 {
+	return x.deleteBetween(t, digit, end.Add(-x.upTo(span)), end, final)
+}
+
+// deleteBetween deletes a time range of the series with a deletion's digit.
+func (x *chaos) deleteBetween(t *tenant, digit int, start, end time.Time, final bool) *deletion {
+	d := &deletion{digit: digit, made: time.Now(), pending: !final, hiddenFrom: never, restoredFrom: never}
+	selector := fmt.Sprintf(`m{id=~".*%d"}`, digit)
+	if digit < 0 {
+		selector = `{__name__=~".+"}`
 		t.loseResults(start.Truncate(time.Second), end)
 	}
 	d.from, d.to = start.Unix()*1000, end.Unix()*1000

@@ -61,6 +61,7 @@ func TestVotesFromDifferentEpochsDoNotAddUp(t *testing.T) {
 		{"unknown epochs", nil, []bool{true, false}},
 		{"one epoch", []uint32{0b11111}, []bool{true, false}},
 		{"a retry in each epoch", []uint32{0b00111, 0b01011, 0b10011}, []bool{false, true}},
+		{"a quorum for each value", []uint32{0b00111, 0b01011, 0b10011, 0b01101}, []bool{false, false}},
 		{"voters of no known epoch", []uint32{0b00111}, []bool{true, false}},
 	} {
 		p := Poll{ReplicaSets: c.sets}
