@@ -177,7 +177,7 @@ poison: ## test the write path in a build that overwrites buffers when they retu
 BENCH_FLAGS = --muster $(BUILD)/muster $(if $(NODES),--nodes $(NODES)) $(if $(SERIES),--series $(SERIES)) $(if $(TIMES),--times $(TIMES)) $(BENCH)
 
 .PHONY: bench
-bench: build ## measure writes, queries and a dashboard, and compare with Prometheus, Thanos and VictoriaMetrics if they are on the PATH; ONLY=writes, scaling, reads or dashboard; ONLY=scraped has a real Prometheus send for DURATION=30m; ONLY=rules or small-queries compares with Prometheus; ONLY=aged checks a dashboard over 90 days against Prometheus 3 and SLOs against BASELINE, or only PARTS=1h,labels,slo,slo-memory; ONLY=steady checks memory at an ordinary load, or only PARTS=head,cluster,saturated,million; ONLY=heavy checks heavy queries against 0.9.0 as BASELINE, or only PARTS=three,five,shards,repair,million,writes; ONLY=bursts compares with BASELINE; ONLY=durable checks durable writes against 0.9.0 as BASELINE, or only PARTS=one,many,slow; ONLY=sizes checks that imports, exports, backfills, text and /federate cost no more than their input, or only PARTS=import,sparse,line; ONLY=history checks reads and compaction in the bucket, and needs thanos; NODES=1,3 SERIES=1000000 TIMES=3 BASELINE=path/to/older/muster
+bench: build ## measure writes, queries and a dashboard, and compare with Prometheus, Thanos and VictoriaMetrics if they are on the PATH; ONLY=writes, scaling, reads or dashboard; ONLY=scraped has a real Prometheus send for DURATION=30m; ONLY=rules or small-queries compares with Prometheus; ONLY=aged checks a dashboard over 90 days against Prometheus 3 and SLOs and packed blocks against BASELINE, or only PARTS=1h,labels,slo,slo-memory,packed,packed-1,packed-3; ONLY=steady checks memory at an ordinary load, or only PARTS=head,cluster,saturated,million; ONLY=heavy checks heavy queries against 0.9.0 as BASELINE, or only PARTS=three,five,shards,repair,million,writes; ONLY=bursts compares with BASELINE; ONLY=durable checks durable writes against 0.9.0 as BASELINE, or only PARTS=one,many,slow; ONLY=sizes checks that imports, exports, backfills, text and /federate cost no more than their input, or only PARTS=import,sparse,line; ONLY=history checks reads and compaction in the bucket, and needs thanos; NODES=1,3 SERIES=1000000 TIMES=3 BASELINE=path/to/older/muster
 	$(GO) build -o $(BUILD)/bench ./scripts/bench
 ifeq ($(ONLY),bursts)
 	$(BUILD)/bench --bursts $(or $(LOAD),large) --nodes 3 --times 10 --rounds 100 $(if $(BASELINE),--baseline $(BASELINE)) $(BENCH_FLAGS)
@@ -189,7 +189,7 @@ ifeq ($(filter-out sizes,$(ONLY)),)
 	$(BUILD)/bench --sizes $(or $(PARTS),all) $(if $(BASELINE),--baseline $(BASELINE)) $(BENCH_FLAGS)
 endif
 ifeq ($(ONLY),aged)
-	$(BUILD)/bench --aged $(or $(PARTS),all) $(if $(BASELINE),--baseline $(BASELINE)) $(BENCH_FLAGS)
+	$(BUILD)/bench --aged $(or $(PARTS),all) --times 7 $(if $(BASELINE),--baseline $(BASELINE)) $(BENCH_FLAGS)
 endif
 ifeq ($(ONLY),heavy)
 	$(BUILD)/bench --heavy $(or $(PARTS),all) $(if $(BASELINE),--baseline $(BASELINE)) $(BENCH_FLAGS)

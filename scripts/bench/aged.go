@@ -33,7 +33,7 @@ type agedRun struct {
 	alike           int          // number of leading systems that return the same results, and evaluate rules
 	stops           []func()
 	sender          *aged.Sender
-	background      []float64 // millicores of each system with the sender and without queries
+	background      []float64 // millicores of each system without queries
 	report          aged.Report
 
 	compared, different int // responses
@@ -51,7 +51,7 @@ func dashboardParts() []string {
 }
 
 func agedParts() []string {
-	return slices.Concat(dashboardParts(), []string{allSLOParts}, sloParts(), []string{sloMemoryPart})
+	return slices.Concat(dashboardParts(), []string{allSLOParts}, sloParts(), []string{sloMemoryPart, allPackedParts, packedOnOne, packedOnThree})
 }
 
 func measureAged(ctx context.Context, o options) (err error) {
@@ -67,6 +67,9 @@ func measureAged(ctx context.Context, o options) (err error) {
 	if slices.Contains(selected, allSLOParts) {
 		selected = append(selected, sloParts()...)
 	}
+	if slices.Contains(selected, allPackedParts) {
+		selected = append(selected, packedOnOne, packedOnThree)
+	}
 	o.data = cmp.Or(o.data, o.dir)
 	for _, group := range []struct {
 		parts   []string
@@ -75,6 +78,8 @@ func measureAged(ctx context.Context, o options) (err error) {
 		{dashboardParts(), (*agedRun).measureDashboard},
 		{sloParts(), (*agedRun).measureSLOs},
 		{[]string{sloMemoryPart}, (*agedRun).measureManySLOs},
+		{[]string{packedOnOne}, (*agedRun).measurePackedOnOne},
+		{[]string{packedOnThree}, (*agedRun).measurePacked},
 	} {
 		r := agedRun{options: o, nodes: peerNodes}
 		r.parts = slices.DeleteFunc(group.parts, func(name string) bool { return !slices.Contains(selected, name) })
@@ -110,7 +115,7 @@ func (r *agedRun) printReport() error {
 	fmt.Print("\nCPU time of all processes, less each system's background rate; medians; × is a multiple of the second system\n\n")
 	err := r.report.Print(os.Stdout)
 	if !r.report.HasReference {
-		fmt.Println("\nnot run: the checks of CPU time, which need Prometheus 3 for the dashboard and a baseline for the SLOs")
+		fmt.Println("\nnot run: the checks of CPU time, which need Prometheus 3 for the dashboard and a baseline for the other parts")
 	}
 	fmt.Printf("\n%d responses compared with other systems', %d different\n", r.compared, r.different)
 	if r.different > 0 {
@@ -121,18 +126,10 @@ func (r *agedRun) printReport() error {
 
 // runSystems starts the systems, calls measure while the sender writes, and stops them.
 func (r *agedRun) runSystems(ctx context.Context, measure func(context.Context) error) error {
-	defer func() {
-		for _, stop := range r.stops {
-			stop()
-		}
-	}()
+	defer r.stopSystems()
 	if err := r.startSystems(ctx); err != nil {
 		return err
 	}
-	for _, s := range r.systems {
-		r.report.Systems = append(r.report.Systems, s.name)
-	}
-	r.sender = r.dataset.NewSender(postTo(r.systems...))
 	if err := r.sender.CatchUp(ctx); err != nil {
 		return err
 	}
@@ -150,7 +147,7 @@ func (r *agedRun) runSystems(ctx context.Context, measure func(context.Context) 
 	work.Go(func() error { return r.sender.Run(workCtx, done) })
 	work.Go(func() error {
 		defer close(done)
-		if err := r.measureBackground(workCtx); err != nil {
+		if err := r.measureBackground(workCtx, "idle and sender"); err != nil {
 			return err
 		}
 		return measure(workCtx)
@@ -161,30 +158,49 @@ func (r *agedRun) runSystems(ctx context.Context, measure func(context.Context) 
 	return r.countAfterRestart(ctx)
 }
 
-// startSystems starts muster and each other system that is installed, and adds their stop functions to r.stops.
+func (r *agedRun) stopSystems() {
+	for _, stop := range r.stops {
+		stop()
+	}
+	r.systems = nil
+	r.stops = nil
+}
+
+// startSystems starts muster and each other system that is installed, and creates a sender that does not run yet.
+// Call stopSystems even if it fails.
 func (r *agedRun) startSystems(ctx context.Context) (err error) {
-	r.dir = filepath.Join(r.dir, r.dataset.Name)
-	if r.cluster, err = r.startCluster(ctx, r.withBinary("muster", r.binary)); err != nil {
+	o := r.options
+	o.dir = r.datasetDir()
+	if r.cluster, err = r.startCluster(ctx, o.withBinary("muster", r.binary)); err != nil {
 		return err
 	}
 	if r.baseline != "" {
-		if r.baselineCluster, err = r.startCluster(ctx, r.withBinary("baseline", r.baseline)); err != nil {
+		if r.baselineCluster, err = r.startCluster(ctx, o.withBinary("baseline", r.baseline)); err != nil {
 			return err
 		}
 	}
 	if r.prometheus != "" {
 		r.prometheusPeer = r.addPeer()
-		if err := r.prometheusPeer.startAgedPrometheus(ctx, r.options, r.dataset); err != nil {
+		if err := r.prometheusPeer.startAgedPrometheus(ctx, o, r.dataset); err != nil {
 			return err
 		}
 	}
 	r.alike = len(r.systems)
-	if !r.hasVictoriaMetrics() {
-		return nil
+	if r.hasVictoriaMetrics() {
+		if _, err := r.addPeer().startAgedVictoriaMetrics(ctx, o, r.dataset); err != nil {
+			return err
+		}
 	}
-	_, err = r.addPeer().startAgedVictoriaMetrics(ctx, r.options, r.dataset)
-	return err
+	r.sender = r.dataset.NewSender(postTo(r.systems...))
+	r.report.Systems = nil
+	for _, s := range r.systems {
+		r.report.Systems = append(r.report.Systems, s.name)
+	}
+	return nil
 }
+
+// datasetDir returns the parent of the directories of the running systems.
+func (r *agedRun) datasetDir() string { return filepath.Join(r.dir, r.dataset.Name) }
 
 func (r *agedRun) startCluster(ctx context.Context, b namedBinary) (*agedCluster, error) {
 	c, err := startAgedCluster(ctx, b.options, r.dataset, r.nodes, r.flags...)

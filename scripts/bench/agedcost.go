@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -68,7 +69,7 @@ func (r *agedRun) millicores(ctx context.Context, period time.Duration) ([]float
 
 // measureBackground takes the median of periods with one write each, so that a job that runs once is not
 // subtracted from every burst.
-func (r *agedRun) measureBackground(ctx context.Context) error {
+func (r *agedRun) measureBackground(ctx context.Context, label string) error {
 	var periods [][]float64
 	for range 5 {
 		rates, err := r.millicores(ctx, aged.WriteInterval)
@@ -77,10 +78,11 @@ func (r *agedRun) measureBackground(ctx context.Context) error {
 		}
 		periods = append(periods, rates)
 	}
+	r.background = nil
 	for i := range r.systems {
 		r.background = append(r.background, aged.Median(periods, func(rates []float64) float64 { return rates[i] }))
 	}
-	r.report.AddFigure("background (idle and sender), millicores", "%.1f", r.background)
+	r.report.AddFigure("background ("+label+"), millicores", "%.1f", r.background)
 	return nil
 }
 
@@ -141,7 +143,7 @@ func (s *server) getAll(ctx context.Context, paths []string) ([][]byte, error) {
 	defer cancel()
 	bodies := make([][]byte, len(paths))
 	var work errgroup.Group
-	work.SetLimit(browserConnections)
+	work.SetLimit(cmp.Or(s.connections, browserConnections))
 	for i, path := range paths {
 		work.Go(func() error {
 			a, err := fleet.Ask(ctx, client, http.MethodGet, s.url+path, map[string]string{"THANOS-TENANT": tenant}, nil)

@@ -96,7 +96,7 @@ func (s *server) awaitMetric(ctx context.Context, name string, want int64) error
 }
 
 // diskPerSample returns the bytes per sample of one replica of each system, including its index.
-func diskPerSample(ctx context.Context, o options) (perSample []float64, _ error) {
+func diskPerSample(ctx context.Context, o options) ([]float64, error) {
 	d := aged.DenseDays(time.Now())
 	o.dir = filepath.Join(o.dir, d.Name)
 	c, err := startAgedCluster(ctx, o, d, 1)
@@ -105,7 +105,11 @@ func diskPerSample(ctx context.Context, o options) (perSample []float64, _ error
 	}
 	c.awaitMerges(ctx, o.mergeWait)
 	c.Stop()
-	dirs := c.archives
+	return o.bytesPerSample(ctx, d, c.archives)
+}
+
+// bytesPerSample returns the bytes per sample of each of muster's archives, and then of one replica of each other system.
+func (o options) bytesPerSample(ctx context.Context, d aged.Dataset, dirs []string) (perSample []float64, _ error) {
 	if o.prometheus != "" {
 		dir, err := o.prometheusData(ctx, d)
 		if err != nil {

@@ -70,7 +70,7 @@ func (r *agedRun) applyRules(ctx context.Context, text string) error {
 	if r.prometheusPeer == nil {
 		return nil
 	}
-	if err := os.WriteFile(filepath.Join(r.dir, prometheusRuleFile), []byte(text), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(r.datasetDir(), prometheusRuleFile), []byte(text), 0o600); err != nil {
 		return err
 	}
 	return r.prometheusPeer.processes[0].Process.Signal(syscall.SIGHUP)

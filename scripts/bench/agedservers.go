@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"time"
 
@@ -27,16 +28,12 @@ func startAgedCluster(ctx context.Context, o options, d aged.Dataset, nodes int,
 	if err != nil {
 		return nil, err
 	}
-	bucket := filepath.Join(o.dir, "bucket")
-	if err := os.CopyFS(bucket, os.DirFS(filepath.Join(data, aged.BucketDir))); err != nil {
-		return nil, err
-	}
-	config := bucket + ".yml"
-	if err := os.WriteFile(config, fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", bucket), 0o600); err != nil {
+	bucketFlags, err := o.placeBucket(filepath.Join(data, aged.BucketDir))
+	if err != nil {
 		return nil, err
 	}
 	f, err := fleet.Start(ctx, fleet.Config{
-		Binary: o.binary, Dir: o.dir, Nodes: nodes, Factor: nodes, Args: append(flags, "--grpc.tls", "off", "--objstore.config-file", config),
+		Binary: o.binary, Dir: o.dir, Nodes: nodes, Factor: nodes, Args: slices.Concat(flags, []string{"--grpc.tls", "off"}, bucketFlags),
 	})
 	if err != nil {
 		return nil, err
@@ -50,6 +47,20 @@ func startAgedCluster(ctx context.Context, o options, d aged.Dataset, nodes int,
 		return nil, err
 	}
 	return c, nil
+}
+
+// placeBucket copies a dataset's bucket, and returns the server flags that select the copy.
+func (o options) placeBucket(source string) (flags []string, _ error) {
+	if o.noBucket {
+		return nil, nil
+	}
+	bucket := filepath.Join(o.dir, "bucket")
+	if err := os.CopyFS(bucket, os.DirFS(source)); err != nil {
+		return nil, err
+	}
+	config := bucket + ".yml"
+	text := fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", bucket)
+	return []string{"--objstore.config-file", config}, os.WriteFile(config, text, 0o600)
 }
 
 // createTenant creates the tenant, and writes a sample so that each node creates its directory.
@@ -113,20 +124,27 @@ func (c *agedCluster) resume(ctx context.Context) error {
 // awaitMerges waits until the nodes have merged their old blocks. A timeout is only reported, so that a release
 // without merges can be measured.
 func (c *agedCluster) awaitMerges(ctx context.Context, limit time.Duration) {
+	if err := c.awaitArchives(ctx, limit, "merged", aged.CheckMerged); err != nil {
+		fmt.Println(err)
+	}
+}
+
+// awaitArchives waits until each node's archive passes a check. The state describes such blocks in messages.
+func (c *agedCluster) awaitArchives(ctx context.Context, limit time.Duration, state string, check func(archive string, now time.Time) error) error {
 	began := time.Now()
 	err := fleet.AwaitWithin(ctx, limit, time.Second, func(context.Context) error {
 		for _, archive := range c.archives {
-			if err := aged.CheckMerged(archive, began); err != nil {
+			if err := check(archive, began); err != nil {
 				return err
 			}
 		}
 		return nil
 	})
 	if err != nil {
-		fmt.Printf("blocks are not merged after %v: %v\n", limit, err)
-		return
+		return fmt.Errorf("blocks are not %s after %v: %w", state, limit, err)
 	}
-	progress("blocks are merged after %v", time.Since(began).Round(time.Second))
+	progress("blocks are %s after %v", state, time.Since(began).Round(time.Second))
+	return nil
 }
 
 func (p *peer) startAgedPrometheus(ctx context.Context, o options, d aged.Dataset) error {
@@ -150,8 +168,7 @@ func (p *peer) startAgedPrometheus(ctx context.Context, o options, d aged.Datase
 
 func (o options) hasVictoriaMetrics() bool { return o.victoriaMetrics != "" || o.victoriaSingle != "" }
 
-// startAgedVictoriaMetrics starts three equal replicas, or a single node. The result cache has its default settings.
-// It returns the replicas' HTTP addresses.
+// startAgedVictoriaMetrics starts three equal replicas, or a single node. It returns the replicas' HTTP addresses.
 func (p *peer) startAgedVictoriaMetrics(ctx context.Context, o options, d aged.Dataset) ([]string, error) {
 	data, err := o.victoriaMetricsData(ctx, d)
 	if err != nil {
@@ -173,8 +190,9 @@ func (p *peer) startAgedVictoriaMetrics(ctx context.Context, o options, d aged.D
 // first replica's directory. It returns the replicas' HTTP addresses.
 func (p *peer) launchAgedVictoriaMetrics(ctx context.Context, o options, n int) ([]string, error) {
 	const queue = "-search.maxQueueDuration=10m"
+	cache := fmt.Sprintf("-search.disableCache=%t", o.noPeerCache)
 	if o.victoriaMetrics != "" {
-		return p.launchVictoriaMetrics(ctx, o, n, "-cacheDataPath="+filepath.Join(o.dir, "vmselect"), queue)
+		return p.launchVictoriaMetrics(ctx, o, n, "-cacheDataPath="+filepath.Join(o.dir, "vmselect"), queue, cache)
 	}
 	free, err := freeAddresses(ctx, 1)
 	if err != nil {
@@ -183,7 +201,7 @@ func (p *peer) launchAgedVictoriaMetrics(ctx context.Context, o options, n int) 
 	p.name, p.dir, p.url = "VictoriaMetrics, 1", filepath.Join(o.dir, "victoriametrics", "0"), "http://"+free[0]
 	p.targets = []load.Target{{Name: p.name, URL: p.url + "/api/v1/write"}}
 	return free, p.start(ctx, free[0], o.victoriaSingle, "-storageDataPath="+p.dir, "-retentionPeriod="+peerRetention,
-		"-httpListenAddr="+free[0], "-loggerLevel=ERROR", "-search.maxQueryDuration=10m", queue)
+		"-httpListenAddr="+free[0], "-loggerLevel=ERROR", "-search.maxQueryDuration=10m", queue, cache)
 }
 
 // postTo returns a function that sends a request to each server, without retries.

@@ -109,6 +109,8 @@ type options struct {
 
 	dir         string   // parent directory of all data directories
 	tenantFlags []string // added when an aged cluster creates its tenant
+	noBucket    bool     // an aged cluster has only the local blocks of its dataset
+	noPeerCache bool     // an aged VictoriaMetrics has no result cache
 }
 
 func main() {
@@ -150,7 +152,7 @@ func main() {
 	flag.StringVar(&o.baselineShards, "baseline-shards", "", "with --bursts, the shards with which the baseline's tenants are created")
 	flag.BoolVar(&o.queries, "queries", true, "with --bursts, also compare queries")
 	flag.IntVar(&o.deletions, "deletions", 0, "with --bursts, the number of deletions that the first tenant has, except on the baseline; they match no series")
-	flag.IntVar(&o.times, "times", 3, "number of times to run each query or round of --heavy, to refresh the dashboard, to run each cluster of --scaling, and to send four bursts with --bursts or --small-queries")
+	flag.IntVar(&o.times, "times", 3, "number of times to run each query or round of --heavy and of --aged packed, to refresh the dashboard, to run each cluster of --scaling, and to send four bursts with --bursts or --small-queries")
 	installed, _ := exec.LookPath("prometheus")
 	flag.StringVar(&o.prometheus, "prometheus", installed, "Prometheus binary to compare with; empty skips it")
 	installed, _ = exec.LookPath("prometheus-node-exporter")

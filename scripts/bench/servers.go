@@ -31,6 +31,8 @@ type server struct {
 	tenant  string // tenant of the queries, if not the default of the benchmark
 	targets []load.Target
 	pids    []int
+
+	connections int // concurrent requests of getAll, if not browserConnections
 }
 
 // musterOf returns the server for a running muster cluster. The first node serves the queries.

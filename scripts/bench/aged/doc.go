@@ -7,6 +7,7 @@
 //	sender.go    sends the samples with remote write
 //	queries.go   defines the dashboard, and the order of its loads
 //	slo.go       defines the series, queries and rules of SLOs
+//	packed.go    defines the queries and limits of packed blocks
 //	compare.go   compares two responses
 //	report.go    prints the table, and checks the limits
 //
@@ -46,13 +47,27 @@
 // exceed the cache. No rule or write may fail, the peak of anonymous memory must stay within the budget, the rules must
 // cost no more than on the baseline, and the graphs must still come from the cache.
 //
+// # Packed blocks
+//
+// PARTS=packed measures the size of packed blocks and the cost of reading them, on one node (packed-1) and on three
+// (packed-3). The ratios and limits refer to BASELINE, which should be muster 0.9.0, and each of muster's responses must
+// equal the baseline's in every bit. With another baseline the table is still complete; ignore its missed ratios.
+//
+// The clusters have no bucket and no sender. They first get the 15 local days, for a dashboard of 15 days that ends four
+// hours ago and a dashboard of one hour five days ago. New clusters then get the two dense days, for the bytes per
+// sample and for ten instant queries of all 2,096 series. The measurement starts when all nodes have merged their blocks
+// and muster has packed each block that is older than a day, and fails if that takes longer than --merge-wait.
+//
+// Requests are sent one at a time. TIMES rounds follow one round that is not measured, and each round has other queries.
+// VictoriaMetrics runs without its result cache, because it would align the rounds' ranges and reuse their results.
+//
 // # Repeated runs
 //
 // PARTS selects parts, and BENCH passes these flags:
 //
 //   - --data DIR keeps the generated data, which is replaced every two hours. Empty DIR after changing the series.
 //   - --prometheus= and --victoriametrics= leave out a system. Without Prometheus no limit or response is checked.
-//     The SLOs need only a baseline for that.
+//     The SLOs and packed blocks need only a baseline for that.
 //   - --victoria-metrics names VictoriaMetrics' single-node binary, which runs if its cluster is not installed.
 //   - --merge-wait limits the wait for the nodes to merge their blocks.
 //   - --profiles DIR repeats each part after the measurements, and saves the nodes' CPU profiles.

@@ -25,13 +25,21 @@ type Part struct {
 	Profiles map[string]func(i int64) Burst
 }
 
+// firstSteps is the number of different steps in the first loads of hourView and localView.
+const firstSteps = 5
+
+var (
+	hourView  = view{name: "1h", length: hour, step: 15 * second, firstLimit: 3.8, refreshLimit: 3.8}
+	localView = view{name: "15d", length: 15 * day, step: 20 * minute, firstLimit: 1.6, refreshLimit: 0.33}
+)
+
 // Parts returns the parts that query the Quarter dataset. Each range has the step that Grafana would choose.
 func Parts() []Part {
 	return []Part{
-		view{name: "1h", length: hour, step: 15 * second, firstLimit: 3.8, refreshLimit: 3.8}.part(5, 5),
+		hourView.part(firstSteps, 5),
 		view{name: "24h", length: day, step: minute}.part(5, 3),
 		view{name: "7d", length: 7 * day, step: 10 * minute, firstLimit: 1.6, refreshLimit: 0.33}.part(5, 2),
-		view{name: "15d", length: 15 * day, step: 20 * minute, firstLimit: 1.6, refreshLimit: 0.33}.part(5, 1),
+		localView.part(firstSteps, 1),
 		view{name: "90d", length: 90 * day, step: 2 * hour, firstLimit: 1.6, refreshLimit: 0.33}.part(3, 1),
 		repeated("labels", 31, labelValues),
 		repeated("instant", sloBursts, slo),
@@ -101,15 +109,19 @@ func (v view) part(firstLoads, refreshed int64) Part {
 		}
 	}
 	p.Profiles = map[string]func(int64) Burst{
-		v.name + " first": func(i int64) Burst { // muster caches each alignment of a step separately
-			step := v.step + i%firstLoads*second
-			return Burst{Paths: v.load(step, (1+i/firstLoads)*second%step)}
-		},
+		v.name + " first": func(i int64) Burst { return Burst{Paths: v.uncachedLoad(i, firstLoads)} },
 		v.name + " refresh": func(i int64) Burst {
 			return Burst{Paths: v.load(v.step, (refreshes-i%(refreshes+1))*moveOf(v.step))}
 		},
 	}
 	return p
+}
+
+// uncachedLoad returns load i of a sequence that cycles through some steps. Each cycle has another alignment, which
+// muster caches separately.
+func (v view) uncachedLoad(i, steps int64) func(present int64) []string {
+	step := v.step + i%steps*second
+	return v.load(step, (1+i/steps)*second%step)
 }
 
 // moveOf returns the time between two refreshes, which is a multiple of the step.

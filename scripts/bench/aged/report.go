@@ -26,6 +26,7 @@ type Report struct {
 	rows    []Row
 	bursts  map[Row][][]float64
 	figures []string
+	missed  error // limits of the figures
 }
 
 // AddBurst records each system's cost of one burst, in milliseconds. The last systems may be left out.
@@ -41,11 +42,35 @@ func (r *Report) AddBurst(row Row, costs []float64) {
 
 // AddFigure adds a line with an absolute value for each system.
 func (r *Report) AddFigure(name, format string, values []float64) {
+	r.figures = append(r.figures, tableLine(figureCells(name, format, values), ""))
+}
+
+// AddLimitedFigure is like AddFigure. The row's limit applies to muster's absolute value, and needs no reference.
+func (r *Report) AddLimitedFigure(row Row, format string, values []float64) {
+	isMissed := values[0] > row.Limit
+	if isMissed {
+		r.missed = errors.Join(r.missed, fmt.Errorf("%s: %.3f, want at most %v", row.Name, values[0], row.Limit))
+	}
+	r.figures = append(r.figures, tableLine(figureCells(row.Name, format, values), row.limitCell("", isMissed)))
+}
+
+func (row Row) limitCell(unit string, isMissed bool) string {
+	cell := fmt.Sprintf("%v%s", row.Limit, unit)
+	if isMissed {
+		cell += ", missed"
+	}
+	if row.Aim != "" {
+		cell += "; aim: " + row.Aim
+	}
+	return cell
+}
+
+func figureCells(name, format string, values []float64) []string {
 	cells := []string{name}
 	for _, v := range values {
 		cells = append(cells, fmt.Sprintf(format, v))
 	}
-	r.figures = append(r.figures, tableLine(cells, ""))
+	return cells
 }
 
 func tableLine(cells []string, limit string) string {
@@ -71,20 +96,18 @@ func (r *Report) Print(w io.Writer) (missed error) {
 		}
 		limit := ""
 		if r.HasReference && row.Limit > 0 {
-			limit = fmt.Sprintf("%v ×", row.Limit)
+			ratio := r.ratio(row, 0)
 			// A cost below zero means that the background rate was overestimated.
-			if ratio := r.ratio(row, 0); ratio <= 0 || ratio > row.Limit {
-				limit += ", missed"
+			isMissed := ratio <= 0 || ratio > row.Limit
+			if isMissed {
 				missed = errors.Join(missed, fmt.Errorf("%s: %.3f times the cost of %s, want 0 to %v", row.Name, ratio, r.Systems[1], row.Limit))
 			}
-			if row.Aim != "" {
-				limit += "; aim: " + row.Aim
-			}
+			limit = row.limitCell(" ×", isMissed)
 		}
 		fmt.Fprint(w, tableLine(cells, limit))
 	}
 	fmt.Fprint(w, strings.Join(r.figures, ""))
-	return missed
+	return errors.Join(missed, r.missed)
 }
 
 func (r *Report) ratio(row Row, system int) float64 {
