@@ -4,8 +4,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
+	"github.com/oklog/ulid/v2"
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/cmd/muster/cli/display"
@@ -43,6 +45,9 @@ func unpackTenant(c *cli.Context, std stdio, from, to string) error {
 	if err := os.MkdirAll(to, 0o700); err != nil {
 		return err
 	}
+	if err := refuseOtherBlocks(to, blocks); err != nil {
+		return err
+	}
 	var out unpacked
 	for _, b := range blocks {
 		if blockdir.Rulings.Is(b.BlockMeta) {
@@ -65,6 +70,31 @@ func unpackTenant(c *cli.Context, std stdio, from, to string) error {
 	std.printf("%s has copies of the source's %d samples in %s, of which %d are new\n", to, out.Samples, display.Plural(out.Blocks, "plain block"), out.New)
 	std.notef("these are one node's blocks, without its last hours and with deleted series that are not erased yet; `muster tenant export` reads a whole tenant\n")
 	return nil
+}
+
+// refuseOtherBlocks fails if dir has a block, or an unfinished copy, that is not among the blocks. It removes nothing,
+// because another program may have written that block.
+func refuseOtherBlocks(dir string, blocks []blockdir.Block) error {
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return err
+	}
+	var others []string
+	for _, entry := range entries {
+		name, _, _ := strings.Cut(entry.Name(), ".")
+		id, err := ulid.ParseStrict(name)
+		if err == nil && !slices.ContainsFunc(blocks, func(b blockdir.Block) bool { return b.ULID == id }) {
+			others = append(others, entry.Name())
+		}
+	}
+	if len(others) == 0 {
+		return nil
+	}
+	return &failure{
+		Code: exitFailed,
+		Text: fmt.Sprintf("%s has %s that the source does not have: %s", dir, display.Plural(len(others), "block"), strings.Join(others, ", ")),
+		Next: "choose an empty directory, or remove these blocks if they are earlier copies, which may have duplicate or deleted samples",
+	}
 }
 
 // isWithin reports whether a path is dir or lies below it.

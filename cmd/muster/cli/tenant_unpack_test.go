@@ -44,6 +44,23 @@ func TestUnpackWritesBlocksThatPrometheusOpens(t *testing.T) {
 	_, isPacked := blockdir.PackedSizes(plain.Meta())
 	require.False(t, isPacked)
 
+	merged := filepath.Join(from, "archive", ulid.ULID{2}.String()+".0.1")
+	require.NoError(t, os.Rename(block, merged))
+	setID := func(dir string, old, id ulid.ULID) {
+		meta, err := os.ReadFile(filepath.Join(dir, blockdir.MetaName))
+		require.NoError(t, err)
+		require.NoError(t, os.WriteFile(filepath.Join(dir, blockdir.MetaName), bytes.ReplaceAll(meta, []byte(old.String()), []byte(id.String())), 0o600))
+	}
+	setID(merged, id, ulid.ULID{2})
+	code, output = unpack(to)
+	require.Equal(t, exitFailed, code, output)
+	require.Contains(t, output, "1 block that the source does not have: "+id.String())
+	require.DirExists(t, filepath.Join(to, id.String()))
+	require.NoDirExists(t, filepath.Join(to, ulid.ULID{2}.String()))
+	setID(merged, ulid.ULID{2}, id)
+	require.NoError(t, os.Rename(merged, block))
+
+	require.NoError(t, os.WriteFile(filepath.Join(to, "notes.txt"), nil, 0o600))
 	require.NoError(t, os.Truncate(filepath.Join(to, id.String(), "chunks", "000001"), 100))
 	code, output = unpack(to)
 	require.Equal(t, exitFailed, code)
