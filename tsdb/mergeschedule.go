@@ -198,6 +198,7 @@ func (t *tenant) mergePeriod(ctx context.Context, blocks []blockSpan) (merged bo
 	if merged || !t.d.cfg.mayPack() || err != nil && !errors.Is(err, errMergeSpace) {
 		return merged, err
 	}
+	t.warnOfLargeIndexes(inputs, limits)
 	merged, packErr := t.mergeGroups(ctx, concat.PlanPacking(inputs, limits)) // that may also make room for the merge
 	return merged, cmp.Or(packErr, err)
 }

@@ -1,6 +1,7 @@
 package tsdb
 
 import (
+	"math"
 	"os"
 	"path/filepath"
 
@@ -31,6 +32,16 @@ func (c *Config) mayPack() bool { return c.MayPack != nil && c.MayPack() }
 // needsPacking reports whether a block is old enough, and not known to be packed.
 func (c *Config) needsPacking(b blockSpan) bool {
 	return b.id != withPackedMark(b.id) && b.maxt <= c.Now().Add(-c.Merges.Age).UnixMilli() && c.mayPack()
+}
+
+// warnOfLargeIndexes logs each block that only the heap limit keeps from being packed.
+func (t *tenant) warnOfLargeIndexes(inputs []concat.Input, limits concat.Limits) {
+	for _, group := range concat.PlanPacking(inputs, concat.Limits{HeapBytes: math.MaxInt64}) {
+		if in := group[0]; in.HeapBytes > limits.HeapBytes {
+			t.d.cfg.Log.Warn("block index is too large to pack", "tenant", t.key.Tenant, "block", in.ULID.String(),
+				"needed_bytes", in.HeapBytes, "allowed_bytes", limits.HeapBytes, "next", "raise --memory-budget")
+		}
+	}
 }
 
 // packingCheck returns a function like checkMerge for one plain block. Packing it soon frees space, so it may use all the

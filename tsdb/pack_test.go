@@ -1,6 +1,8 @@
 package tsdb
 
 import (
+	"bytes"
+	"log/slog"
 	"math"
 	"os"
 	"path/filepath"
@@ -99,6 +101,17 @@ func TestOnlyOldSamplesArePackedAsTheyAreAdded(t *testing.T) {
 		}
 	}
 	b.mergeTo(4)
+}
+
+func TestABlockThatIsTooLargeToPackIsLogged(t *testing.T) {
+	b := newPackingBed(t)
+	var log bytes.Buffer
+	b.DB.cfg.Log = slog.New(slog.NewTextHandler(&log, nil))
+	b.DB.cfg.MemoryBudget = 1 << 10
+	b.mergeTo(3)
+	b.mergeTo(3)
+	require.Zero(t, b.packedBlocks())
+	require.Equal(t, 3, bytes.Count(log.Bytes(), []byte("too large to pack")))
 }
 
 func TestAnErasedBlockStaysPacked(t *testing.T) {
