@@ -1,16 +1,20 @@
 package tsdb
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/census"
+	"github.com/muster-metrics/muster/tsdb/packed"
 )
 
 // MetricSizes holds the sizes of a tenant's metrics in a time range.
@@ -76,6 +80,47 @@ func (u Usage) measureWindow(ctx context.Context, key Key, start int64, classify
 		out.StartMs, out.EndMs = sizes.MinTime, sizes.MaxTime+interval
 	}
 	return out, errors.Join(err, q.Close())
+}
+
+// AddPackedBytes sets the PackedBytes of the metrics from their bytes per sample in a recent packed block.
+func (u Usage) AddPackedBytes(ctx context.Context, key Key, metrics []census.MetricSize) error {
+	t, err := u.d.find(key)
+	if err != nil || len(metrics) == 0 {
+		return nil //nolint:nilerr // the tenant has no samples here
+	}
+	blocks, _ := BlocksIn(t.dir) // a query reports an unreadable block
+	chosen, found := typicalPacked(blocks)
+	if !found {
+		return nil
+	}
+	block, err := packed.Open(chosen.Dir, chosen.BlockMeta, nil)
+	if err != nil {
+		return fmt.Errorf("open block %s of %s: %w", chosen.ULID, key, err)
+	}
+	defer block.Close() // it is only read
+	perSample, err := block.BytesPerSample(ctx)
+	if err != nil {
+		return fmt.Errorf("measure block %s of %s: %w", chosen.ULID, key, err)
+	}
+	for i, m := range metrics {
+		metrics[i].PackedBytes = int64(math.Ceil(perSample[m.Name] * float64(m.Samples)))
+	}
+	return nil
+}
+
+// typicalPacked returns the packed block with the most samples among those that end within a day of the newest. The newest
+// itself may have only late samples, or still wait for a merge, which shrinks it further.
+func typicalPacked(blocks []blockdir.Block) (_ blockdir.Block, found bool) {
+	blocks = slices.DeleteFunc(blocks, func(b blockdir.Block) bool {
+		_, isPacked := blockdir.PackedSizes(b.BlockMeta)
+		return !isPacked
+	})
+	if len(blocks) == 0 {
+		return blockdir.Block{}, false
+	}
+	newest := slices.MaxFunc(blocks, func(a, b blockdir.Block) int { return cmp.Compare(a.MaxTime, b.MaxTime) })
+	blocks = slices.DeleteFunc(blocks, func(b blockdir.Block) bool { return b.MaxTime < newest.MaxTime-(24*time.Hour).Milliseconds() })
+	return slices.MaxFunc(blocks, func(a, b blockdir.Block) int { return cmp.Compare(a.Stats.NumSamples, b.Stats.NumSamples) }), true
 }
 
 // newestSample returns an upper bound for the tenant's timestamps, and whether it has any.

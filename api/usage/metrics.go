@@ -49,7 +49,11 @@ type Metrics struct {
 type Metric struct {
 	Name   string `json:"name"`
 	Series int64  `json:"series"`
-	// BytesPerDay is the size in chunk files at the measured rate. It excludes the index.
+	// DiskBytesPerDay is the size in a node's old blocks, which are packed, and BucketBytesPerDay in plain blocks. Both are
+	// sizes in chunk files at the measured rate, and exclude the index.
+	DiskBytesPerDay   int64 `json:"disk_bytes_per_day"`
+	BucketBytesPerDay int64 `json:"bucket_bytes_per_day"`
+	// BytesPerDay equals BucketBytesPerDay. BytesPerSample also describes plain blocks.
 	BytesPerDay    int64   `json:"bytes_per_day"`
 	BytesPerSample float64 `json:"bytes_per_sample"`
 	// LastQuery is a date in UTC. It is omitted if no query is on record.
@@ -95,6 +99,9 @@ func (r *Reporter) localMetrics(ctx context.Context, q metricsQuery) (out metric
 		return out, nil
 	}
 	out.Sizes, err = r.metricSizes(ctx, st, t, q.moment, seriesretention.Compile(t))
+	if err == nil {
+		err = r.cfg.Store.Usage().AddPackedBytes(ctx, keyOf(t), out.Sizes.Metrics)
+	}
 	all := out.Sizes.Metrics
 	slices.SortFunc(all, func(a, b census.MetricSize) int { return cmp.Compare(b.Bytes, a.Bytes) })
 	out.Sizes.Metrics = all[:min(len(all), maxReportedMetrics)]
@@ -164,7 +171,7 @@ func (r *Reporter) metricsOf(ctx context.Context, call fanout.Call[metricsQuery,
 // metricSum is the size of a metric on several members.
 type metricSum struct {
 	census.MetricSize
-	bytesPerDay float64
+	bytesPerDay, diskBytesPerDay float64
 }
 
 // addSizes adds one member's sizes to the sums. Members may have measured different times.
@@ -179,6 +186,7 @@ func (o *Metrics) addSizes(sums map[string]*metricSum, sizes tsdb.MetricSizes) {
 	if end.After(o.End) {
 		o.End = end
 	}
+	perDay := float64(state.Day) / float64(max(sizes.EndMs-sizes.StartMs, 1))
 	for _, m := range sizes.Metrics {
 		sum := cmp.Or(sums[m.Name], &metricSum{MetricSize: census.MetricSize{Name: m.Name}})
 		sums[m.Name] = sum
@@ -186,13 +194,15 @@ func (o *Metrics) addSizes(sums map[string]*metricSum, sizes tsdb.MetricSizes) {
 		sum.Samples += m.Samples
 		sum.Bytes += m.Bytes
 		sum.Classes |= m.Classes
-		sum.bytesPerDay += float64(m.Bytes) * float64(state.Day) / float64(max(sizes.EndMs-sizes.StartMs, 1))
+		sum.bytesPerDay += float64(m.Bytes) * perDay
+		sum.diskBytesPerDay += float64(cmp.Or(m.PackedBytes, m.Bytes)) * perDay
 	}
 }
 
 func (s *metricSum) metric(list seriesretention.List) Metric {
+	plain := int64(math.Round(s.bytesPerDay))
 	m := Metric{
-		Name: s.Name, Series: s.Series, BytesPerDay: int64(math.Round(s.bytesPerDay)),
+		Name: s.Name, Series: s.Series, DiskBytesPerDay: int64(math.Round(s.diskBytesPerDay)), BucketBytesPerDay: plain, BytesPerDay: plain,
 		BytesPerSample: math.Round(100*float64(s.Bytes)/float64(max(s.Samples, 1))) / 100, Keep: []string{},
 	}
 	for i, entry := range list {

@@ -20,8 +20,10 @@ import (
 type MetricSize struct {
 	Name            string
 	Series, Samples int64
-	// Bytes is the size in a block's chunk files.
+	// Bytes is the size in a plain block's chunk files.
 	Bytes int64
+	// PackedBytes is the expected size in a packed block. It is 0 if no block with the metric is packed.
+	PackedBytes int64 `json:",omitempty"`
 	// Classes has a bit for each class of its series.
 	Classes uint64
 	// ClassBytes divides Bytes by class, up to the highest class that occurs. It is not sent to other members.

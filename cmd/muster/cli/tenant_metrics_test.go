@@ -44,3 +44,20 @@ func TestOnlyAnExplicitTimeCallsAMetricUnusedInLessThanADay(t *testing.T) {
 	require.Contains(t, out, "idle")
 	require.NotContains(t, msg, "less than a day")
 }
+
+func TestTenantMetricsShowsTheBytesOnDiskAndInTheBucket(t *testing.T) {
+	token := filepath.Join(t.TempDir(), "token")
+	require.NoError(t, os.WriteFile(token, []byte("MUSTERT1.secret"), 0o600))
+	for _, c := range []struct{ fields, want string }{
+		{`"bytes_per_day":800,"bucket_bytes_per_day":800,"disk_bytes_per_day":200`, `up +1 +200 ?B +800 ?B +100.0%`},
+		{`"bytes_per_day":800`, `up +1 +800 ?B +800 ?B +100.0%`}, // as from release 0.9.0
+	} {
+		body := `{"start":"2027-01-01T00:00:00Z","end":"2027-01-01T02:00:00Z","metrics":[{"name":"up","series":1,` + c.fields + `}]}`
+		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte(body)) }))
+		t.Cleanup(node.Close)
+		var out strings.Builder
+		require.Zero(t, Run(t.Context(), []string{"muster", "tenant", "metrics", "a", "--server", node.URL, "--token-file", token}, &out, &out), out.String())
+		t.Log(out.String())
+		require.Regexp(t, c.want, out.String())
+	}
+}
