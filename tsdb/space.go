@@ -82,8 +82,12 @@ type freeRequest struct {
 }
 
 // KeepFree makes the node drop uploaded blocks until the given number of additional bytes is free. The
-// request lasts for an hour, and replaces an earlier request.
+// request lasts for an hour, and replaces an earlier request. Without a bucket it has no effect: the
+// request would cause no drop, and would only stop the merges that can free the space.
 func (s Space) KeepFree(bytes int64) {
+	if s.d.cfg.Bucket == nil {
+		return
+	}
 	s.d.keptFree.Store(&freeRequest{bytes, time.Now().Add(time.Hour)})
 }
 

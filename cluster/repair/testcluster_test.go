@@ -50,6 +50,8 @@ type testCluster struct {
 	// unshippedExpiry is when the oldest sample that is not uploaded yet passes its retention, as all
 	// nodes report it in their heartbeats (Report.UnshippedExpiryMs).
 	unshippedExpiry int64
+	// storage is the configuration of the nodes that start afterwards, without Dir and Deletions.
+	storage tsdb.Config
 }
 
 type testNode struct {
@@ -91,7 +93,10 @@ func (b *testCluster) start(name string) {
 func (b *testCluster) open(name, dir string) *testNode {
 	t := b.t
 	p := &testNode{missed: &fakeMisses{of: map[ring.Store]map[int64]bool{}}, dir: dir, keptDir: t.TempDir()}
-	p.Node = b.Start(name, tsdb.Config{Dir: dir, Deletions: func(key tsdb.Key) deleted.Set { return read.DeletionsOf(cmp.Or(p.behind.Load(), b.State()), key) }})
+	cfg := b.storage
+	cfg.Dir = dir
+	cfg.Deletions = func(key tsdb.Key) deleted.Set { return read.DeletionsOf(cmp.Or(p.behind.Load(), b.State()), key) }
+	p.Node = b.Start(name, cfg)
 	p.custodian = decommission.NewCustodian(decommission.CustodianConfig{
 		Dir: p.keptDir, Store: p.ID, Data: p.DB, State: b.State, Propose: b.Propose, Health: b.reports, Now: time.Now, Current: func() bool { return true },
 	})

@@ -4,6 +4,7 @@
 package apitest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -56,7 +57,7 @@ func (c *Cluster) Start(name string, cfg tsdb.Config) *Node {
 	if cfg.Dir == "" {
 		cfg.Dir = c.t.TempDir()
 	}
-	cfg.MinFree = -1
+	cfg.MinFree = cmp.Or(cfg.MinFree, -1)
 	cfg.SlotKey = func(tenant string) func(uint64) uint64 {
 		hash := ring.TenantHash(tenant)
 		return func(series uint64) uint64 { return uint64(ring.KeyOf(hash, series)) }
