@@ -252,6 +252,9 @@ func (b *Copier) pass(ctx context.Context, st *state.State, assigned map[uint64]
 // fetch copies from other stores the samples in period p that the given copy assignments have
 // not copied yet.
 func (b *Copier) fetch(ctx context.Context, st *state.State, assigned map[uint64]int64, p ring.Period, timedOut map[string]bool) ([]fault, error) {
+	if b.cfg.MakeRoom != nil {
+		b.cfg.MakeRoom(ctx, maxReserve)
+	}
 	marks, self := b.cfg.Watermarks.all(), b.self(st)
 	return b.fetchFromHolders(ctx, st, p, timedOut, func(k tsdb.Key, s *ring.Span) []ring.Period {
 		if _, ok := assigned[s.Assigned(self)]; !ok {

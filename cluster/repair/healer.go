@@ -61,6 +61,9 @@ type Config struct {
 	// KeepFree asks the storage to free the given disk space, in bytes, for which copying waits. It
 	// may be nil.
 	KeepFree func(bytes int64)
+	// MakeRoom merges the copied blocks if the storage is close to its size limit, or the free disk space
+	// is close to the given reserve. It may be nil.
+	MakeRoom func(ctx context.Context, reserveBytes int64)
 	Log      *slog.Logger
 	Reg      prometheus.Registerer
 

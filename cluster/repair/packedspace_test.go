@@ -135,3 +135,15 @@ func TestAReplacedNodeReceivesAllCopiesOnADiskWithOneAndAHalfTimesThePackedSize(
 		b.requireRestored(packedSamples)
 	})
 }
+
+// Copying can be faster than the periodic merges, so none of them runs here.
+func TestAReplacedNodeReceivesAllCopiesWithASizeLimitOfOneAndAHalfTimesThePackedSize(t *testing.T) {
+	withPackedDays(t, func(t *testing.T, b *testCluster, packedBytes int64) {
+		b.storage.MaxBytes = packedBytes * 3 / 2
+		n3 := b.replaceN3WithEmpty(func() int64 { return maxReserve })
+		n3.copier.cfg.MakeRoom = n3.DB.Space().MakeRoom
+		b.copyEpochs()
+		b.requireNoDrop(n3)
+		b.requireRestored(packedSamples)
+	})
+}
