@@ -47,6 +47,7 @@ type options struct {
 	pace    int
 	cores   float64
 	block   time.Duration
+	scrape  time.Duration
 	away    time.Duration
 	before  time.Duration
 	watch   time.Duration
@@ -80,6 +81,7 @@ var parts = []struct {
 	{"paging", pagingIncidents, true},
 	{"partial", partialFailures, true},
 	{"large", largeTenant, true},
+	{"packing", packDay, true},
 }
 
 func main() {
@@ -95,8 +97,9 @@ func main() {
 	flag.StringVar(&o.consistency, "reads", "", "set to local to read with ?consistency=local, which is not linearizable, so the check must fail")
 	flag.StringVar(&o.only, "only", "", "parts to run, separated by commas: "+partNames())
 	flag.IntVar(&o.limit, "limit", 5000, "limits: the active_series limit of every tenant")
-	flag.IntVar(&o.series, "series", 0, "number of series; 0 means 100,000 for backlog, growth, rules, paging and partial, 300,000 for overload, 50,000 for heal, and a million for large")
+	flag.IntVar(&o.series, "series", 0, "number of series; 0 means 100,000 for backlog, growth, rules, paging, partial and packing, 300,000 for overload, 50,000 for heal, and a million for large")
 	flag.DurationVar(&o.block, "block", 6*time.Minute, "large: block duration, in which each series gets eight samples")
+	flag.DurationVar(&o.scrape, "interval", 15*time.Second, "packing: time between two samples of a series in the old blocks")
 	flag.Int64Var(&o.memory, "memory", 0, "backlog: each node's memory budget in MiB; 0 means 3,500 bytes per series, at least 256 MiB")
 	flag.IntVar(&o.request, "request", 500, "heal: samples per request; larger requests use less CPU, smaller requests yield more latency measurements")
 	flag.IntVar(&o.late, "late", 10, "heal: every Nth request carries late samples, which cost much more; 0 disables late samples")
@@ -111,7 +114,7 @@ func main() {
 	flag.Float64Var(&o.cores, "cores", -1, "CPU quota of each node (needs root); 0 sets no quota; if negative, growth divides the cores evenly, overload sets 0.15 and storm sets no quota")
 	flag.DurationVar(&o.before, "before", 2*time.Minute, "growth, heal: duration of the baselines before and after the change")
 	flag.DurationVar(&o.watch, "watch", 2*time.Minute, "growth: how long to wait for the number of in-memory series to drop again")
-	flag.BoolVar(&o.profile, "profile", false, "growth, large: keep CPU profiles of the nodes in --dir")
+	flag.BoolVar(&o.profile, "profile", false, "growth, large, packing: keep CPU profiles of the nodes in --dir")
 	flag.StringVar(&o.keep, "dir", "", "directory for node data, logs and visualizations of non-linearizable histories")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, unix.SIGTERM)

@@ -18,6 +18,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/large"
 	"github.com/muster-metrics/muster/scripts/robust/load"
 	"github.com/muster-metrics/muster/scripts/robust/neighbours"
+	"github.com/muster-metrics/muster/scripts/robust/packing"
 	"github.com/muster-metrics/muster/scripts/robust/paging"
 	"github.com/muster-metrics/muster/scripts/robust/partial"
 	"github.com/muster-metrics/muster/scripts/robust/rules"
@@ -121,6 +122,12 @@ func backlog(ctx context.Context, o options) error {
 func largeTenant(ctx context.Context, o options) error {
 	c := large.Config{Series: cmp.Or(o.series, large.FullSize), Block: o.block}
 	return o.play(ctx, "large", 3, o.first, c.Run)
+}
+
+// packDay kills a small node while it packs a day of old blocks.
+func packDay(ctx context.Context, o options) error {
+	c := packing.Config{Series: cmp.Or(o.series, 100_000), Interval: o.scrape}
+	return o.play(ctx, "packing", 1, o.first, c.Run)
 }
 
 // noisyNeighbour runs steady tenants beside a tenant that exhausts the memory in several ways.
