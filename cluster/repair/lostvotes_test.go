@@ -1,0 +1,76 @@
+package repair
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/proto/clusterpb"
+)
+
+// n2 and n3 acknowledged 5, and n3 has lost it in a gap. The refused 9 is on n1 and, after a move, on n4.
+func TestARefusedValueGetsNoMajorityFromAMoveAndAClosedGap(t *testing.T) {
+	withCopiedEpochs(t, 3, 3, func(t *testing.T, b *testCluster) {
+		c, n3 := b.contest(false, 9, 5, 0), b.nodes[2]
+		require.NoError(t, n3.DB.Gaps().Declare(c.at, time.Now()))
+		b.moveToN4(time.Now())
+		c.put(b.nodes[3], 0, 9)
+		time.Sleep(2 * time.Minute)
+		require.NoError(t, n3.healer.fillGaps(t.Context()))
+		c.closeWindow()
+		require.Contains(t, c.stored(b.nodes[1]), 5.0, "n2 has the last original of the acknowledged value")
+		c.requireAnswer(0)
+	})
+}
+
+// The refused value cannot have had a write quorum, even if the lost disk had it.
+func TestAVoteIsDecidedIfALostDiskCannotCompleteAQuorum(t *testing.T) {
+	for _, values := range [][]float64{{5, 5, 5, 9}, {5, 5, 5, 9, 0}} {
+		t.Run(fmt.Sprint(values), func(t *testing.T) {
+			withCopiedEpochs(t, len(values), uint32(len(values)), func(t *testing.T, b *testCluster) {
+				c := b.contest(false, values...)
+				b.loseDisk(0, time.Now())
+				b.copyEpochs()
+				c.closeWindow()
+				c.requireAnswer(5)
+			})
+		})
+	}
+}
+
+// n1 and n4 were never replicas together, so n4's disk cannot have given 9 a quorum.
+func TestAVoteIsDecidedIfTheLostDiskWasInAnotherEpoch(t *testing.T) {
+	withCopiedEpochs(t, 3, 3, func(t *testing.T, b *testCluster) {
+		c := b.contest(false, 9, 5, 5)
+		b.moveToN4(time.Now())
+		time.Sleep(2 * time.Minute)
+		b.loseDisk(3, time.Now())
+		b.copyEpochs()
+		c.closeWindow()
+		c.requireAnswer(5)
+	})
+}
+
+// Each of two moves brings in a replica that stores a retry of the refused value.
+func TestARefusedValueGetsNoMajorityFromTwoMoves(t *testing.T) {
+	withCopiedEpochs(t, 3, 3, func(t *testing.T, b *testCluster) {
+		c := contestAcrossMove(b)
+		time.Sleep(2 * time.Minute)
+		b.moveToN5()
+		c.put(b.nodes[4], 0, 9)
+		c.requireAnswer(0)
+	})
+}
+
+func (b *testCluster) moveToN5() {
+	b.Join("n5")
+	b.start("n5")
+	r := b.State().RingByID(b.State().Tenant("acme").GetRoute().GetRing())
+	cmd := &clusterpb.MoveSlots{Ring: r.Spec.GetId()}
+	for i := range r.Table.Slots() {
+		cmd.Steps = append(cmd.Steps, &clusterpb.SlotStep{Slot: uint32(i), Replicas: []uint32{2, 3, 5}, Quorum: 2, Base: r.Table.At(i).Changed})
+	}
+	b.ApplyAt(time.Now().UnixMilli(), cmd)
+}
