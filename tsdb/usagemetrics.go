@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"math"
 	"slices"
 	"time"
@@ -88,24 +89,34 @@ func (u Usage) AddPackedBytes(ctx context.Context, key Key, metrics []census.Met
 	if err != nil || len(metrics) == 0 {
 		return nil //nolint:nilerr // the tenant has no samples here
 	}
-	blocks, _ := BlocksIn(t.dir) // a query reports an unreadable block
-	chosen, found := typicalPacked(blocks)
-	if !found {
-		return nil
+	perSample, err := packedBytesPerSample(ctx, t.dir)
+	for tries := 1; errors.Is(err, fs.ErrNotExist) && tries < maxPackedTries; tries++ { // a merge has replaced the block
+		perSample, err = packedBytesPerSample(ctx, t.dir)
 	}
-	block, err := packed.Open(chosen.Dir, chosen.BlockMeta, nil)
 	if err != nil {
-		return fmt.Errorf("open block %s of %s: %w", chosen.ULID, key, err)
-	}
-	defer block.Close() // it is only read
-	perSample, err := block.BytesPerSample(ctx)
-	if err != nil {
-		return fmt.Errorf("measure block %s of %s: %w", chosen.ULID, key, err)
+		return fmt.Errorf("measure a packed block of %s: %w", key, err)
 	}
 	for i, m := range metrics {
 		metrics[i].PackedBytes = int64(math.Ceil(perSample[m.Name] * float64(m.Samples)))
 	}
 	return nil
+}
+
+const maxPackedTries = 5
+
+// packedBytesPerSample measures a tenant's typical packed block. The result is empty if there is none.
+func packedBytesPerSample(ctx context.Context, dir string) (map[string]float64, error) {
+	blocks, _ := BlocksIn(dir) // a query reports an unreadable block
+	chosen, found := typicalPacked(blocks)
+	if !found {
+		return map[string]float64{}, nil
+	}
+	block, err := packed.Open(chosen.Dir, chosen.BlockMeta, nil)
+	if err != nil {
+		return nil, err
+	}
+	defer block.Close() // it is only read
+	return block.BytesPerSample(ctx)
 }
 
 // typicalPacked returns the packed block with the most samples among those that end within a day of the newest. The newest

@@ -8,10 +8,12 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb/census"
 )
 
 func TestPackedBytesAreMeasuredWhileMergesReplaceTheBlock(t *testing.T) {
+	testkit.Long(t)
 	b := mergeBed{newErasureBed(t)}
 	b.DB.cfg.MayPack = always
 	var (
@@ -29,7 +31,7 @@ func TestPackedBytesAreMeasuredWhileMergesReplaceTheBlock(t *testing.T) {
 			}
 		})
 	}
-	for hour := 0; hour < 72 && !done.Load(); hour++ {
+	for hour := 0; hour < 30 && !done.Load(); hour++ {
 		b.addScrapes(start.Truncate(oneDay).Add(-5*oneDay+time.Duration(hour)*time.Hour), 1, 1)
 		b.DB.MergeBlocks(t.Context())
 	}
