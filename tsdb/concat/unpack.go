@@ -18,12 +18,12 @@ import (
 // Unpack writes a plain copy of a block below parent, named by its ID. If that exists, Unpack compares it with the block,
 // and reports false.
 func Unpack(ctx context.Context, b blockdir.Block, parent string) (isNew bool, _ error) {
-	if b.Stats.NumTombstones > 0 {
-		return false, errors.New("the block has tombstones, and is already plain: copy it")
-	}
 	to := filepath.Join(parent, b.ULID.String())
 	if _, err := os.Stat(to); !errors.Is(err, fs.ErrNotExist) {
 		return false, compare(ctx, b, to)
+	}
+	if b.Stats.NumTombstones > 0 {
+		return false, fmt.Errorf("the block has tombstones, and is already plain: copy it to %s", to)
 	}
 	if _, err := blockdir.Check(ctx, b.Dir, b.ULID); err != nil {
 		return false, err
