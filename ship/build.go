@@ -201,7 +201,7 @@ func (s *Shipper) merge(ctx context.Context, dir string, j job, inputs []input, 
 			size += in.segmentBytes()
 		}
 	}
-	o := merge.Options{Merge: dedup.MergeChunks, SegmentBytes: min(size+layout.MinSegmentBytes, layout.MaxSegmentBytes), Progress: func(needed int64) error {
+	o := merge.Options{SegmentBytes: min(size+layout.MinSegmentBytes, layout.MaxSegmentBytes), Progress: func(needed int64) error {
 		s.progress.Add(1)
 		if p.checkSpace == nil {
 			return nil
@@ -211,9 +211,10 @@ func (s *Shipper) merge(ctx context.Context, dir string, j job, inputs []input, 
 	o.Absent, o.AwaitVotes = len(j.absent), len(s.awaitedVoters(j)) > 0
 	o.Deleted = j.omittedTimes(inputs)
 	o.Repeat = merge.Repeat{MinTime: j.MinTime, MaxTime: j.MaxTime, Quorum: 1}
-	if s.cfg.Members != nil && slices.ContainsFunc(inputs, func(in input) bool { return in.Shipped }) {
+	if s.cfg.Members != nil {
 		o.Repeat.Quorum = s.cfg.Members.Quorum(j.Window)
 	}
+	o.Merge = dedup.MergeWithQuorum(o.Repeat.Quorum)
 	if err := os.RemoveAll(dir); err != nil && !p.dryRun {
 		return built{}, err
 	}

@@ -98,6 +98,8 @@ func TestAFetchedBlockDoesNotEndTheWaitForAReplica(t *testing.T) {
 // fiveReplicas is a ring with a write quorum of three.
 type fiveReplicas struct{ ship.Members }
 
+func (fiveReplicas) Quorum(layout.Window) int { return 3 }
+
 func (fiveReplicas) CanOutvote(_ layout.Window, absent []string) bool { return len(absent) > 2 }
 
 func TestAnUploadWaitsForReplicasThatCanReverseAVote(t *testing.T) {
@@ -134,6 +136,20 @@ func TestAnUploadWaitsForAReplicaThatCanDrawLevel(t *testing.T) {
 		c.Run(t, 22*time.Minute)
 		require.Contains(t, uploaded(c, t), `"agreed"} 1`, "a window without conflicts does not wait")
 		require.NotContains(t, uploaded(c, t), `"m"} 9`)
+	})
+}
+
+// Two moves have left the refused value on three nodes, and the acknowledged value is on its quorum of two.
+func TestAnUploadKeepsAValueThatHasAQuorum(t *testing.T) {
+	testkit.Long(t)
+	synctest.Test(t, func(t *testing.T) {
+		c, mint := shiptest.NewCluster(t, t.TempDir(), 5), time.Now().UnixMilli()
+		time.Sleep(5 * time.Hour)
+		for i, v := range []float64{9, 9, 9, 5, 5} {
+			contest(c.Nodes[i], t, mint, "m", v)
+		}
+		c.Run(t, time.Hour)
+		require.Contains(t, uploaded(c, t), `"m"} 5`)
 	})
 }
 

@@ -8,38 +8,48 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// AbsentVoters returns how many replicas of one epoch may have acknowledged a value for a series and
-// timestamp that a poll has not seen, and whether any of them may still respond. The parts come from
-// Judge, and counted lists the stores that the poll has accounted for.
-func AbsentVoters(parts []Part, series ring.Key, t int64, counted []ring.Store) (most int, silent bool) {
-	for _, p := range parts {
-		if !p.includes(series, t) {
-			continue
-		}
-		absent := 0
-		for _, r := range p.Replicas {
-			if r.Level != Whole && !slices.Contains(counted, r.Store) {
-				absent, silent = absent+1, silent || r.Level == Silent
-			}
-		}
-		most = max(most, absent)
-	}
-	return most, silent
+// Voters describes the replicas of one epoch in a poll.
+type Voters struct {
+	Replicas []ring.Store
+	// Quorum is the write quorum, or 0 if it is unknown.
+	Quorum int
+	// Absent counts the replicas that may have acknowledged a value that the poll has not seen.
+	Absent int
+	// IsSilent is true if one of these may still respond.
+	IsSilent bool
 }
 
-// ReplicaSets returns the replicas of each epoch that can have stored a series' sample. The parts come from Judge.
-func ReplicaSets(parts []Part, series ring.Key, t int64) (sets [][]ring.Store) {
+// VotersOf returns the Voters of each epoch that can have stored a series' sample. The parts come from Judge, and counted
+// lists the stores that the poll has accounted for.
+func VotersOf(parts []Part, series ring.Key, t int64, counted []ring.Store) (all []Voters) {
 	for _, p := range parts {
 		if !p.includes(series, t) {
 			continue
 		}
-		var stores []ring.Store
-		for _, r := range p.Replicas {
-			stores = append(stores, r.Store)
+		var v Voters
+		if p.Span != nil {
+			v.Quorum = p.Span.Quorum
 		}
-		sets = append(sets, stores)
+		for _, r := range p.Replicas {
+			v.Replicas = append(v.Replicas, r.Store)
+			if r.Level != Whole && !slices.Contains(counted, r.Store) {
+				v.Absent++
+				v.IsSilent = v.IsSilent || r.Level == Silent
+			}
+		}
+		all = append(all, v)
 	}
-	return sets
+	return all
+}
+
+// LowestQuorum returns the lowest write quorum above one among the rings, or 0.
+func LowestQuorum(st *state.State) (lowest int) {
+	for _, r := range st.Rings() {
+		if q := r.Quorum(); q > 1 && (lowest == 0 || q < lowest) {
+			lowest = q
+		}
+	}
+	return lowest
 }
 
 func (p Part) includes(series ring.Key, t int64) bool {

@@ -49,7 +49,7 @@ func (d dispute) add(series uint64, t int64) {
 type conflict struct {
 	*diff.Conflict
 	stores []ring.Store // the store of each series set
-	absent int          // see coverage.AbsentVoters
+	absent int          // the highest coverage.Voters.Absent
 	silent bool
 }
 
@@ -58,6 +58,17 @@ func (c conflict) storesOf(nodes uint32) (stores []ring.Store) {
 		stores = append(stores, c.stores[i])
 	}
 	return stores
+}
+
+// recount counts the poll again, with its epochs.
+func (c *conflict) recount(epochs []coverage.Voters) {
+	for _, e := range epochs {
+		replicas := c.Nodes(func(set int) bool { return slices.Contains(e.Replicas, c.stores[set]) })
+		c.Epochs = append(c.Epochs, vote.Epoch{Replicas: replicas, Absent: e.Absent, Quorum: e.Quorum})
+		c.absent = max(c.absent, e.Absent)
+		c.silent = c.silent || e.IsSilent
+	}
+	c.Count()
 }
 
 // poll reads the disputed series from every member that may have them, and calls each for every local
@@ -109,12 +120,8 @@ func (f *windowFetch) poll(ctx context.Context, d dispute, each func(conflict) e
 		if !inSlots(hash) { // the hash filter does not apply to the head
 			return nil
 		}
-		series := ring.KeyOf(ring.TenantHash(d.key.Tenant), hash)
-		for _, replicas := range coverage.ReplicaSets(parts, series, c.Time) {
-			c.ReplicaSets = append(c.ReplicaSets, c.Nodes(func(set int) bool { return slices.Contains(replicas, stores[set]) }))
-		}
-		c.Count()
-		c.absent, c.silent = coverage.AbsentVoters(parts, series, c.Time, c.storesOf(c.Voters()|c.Abstainers()))
+		c.Quorum = coverage.LowestQuorum(st)
+		c.recount(coverage.VotersOf(parts, ring.KeyOf(ring.TenantHash(d.key.Tenant), hash), c.Time, c.storesOf(c.Voters()|c.Abstainers())))
 		return each(c)
 	})
 }

@@ -89,7 +89,7 @@ func (c contested) stored(p *testNode) (values []float64) {
 func (c contested) requireAnswer(value int) {
 	c.t.Helper()
 	st, at, now := c.State(), c.at.UnixMilli(), time.Now().UnixMilli()
-	merged := dedup.Series{Lset: contestedLabels, Period: dedup.Period{MinTime: at, MaxTime: at}, Votes: &dedup.Votes{Mode: dedup.CountVotes}}
+	merged := dedup.Series{Lset: contestedLabels, Period: dedup.Period{MinTime: at, MaxTime: at}, Votes: &dedup.Votes{Mode: dedup.CountVotes, Quorum: coverage.LowestQuorum(st)}}
 	copies := map[ring.Store][]coverage.Copy{}
 	view := coverage.View{State: st, Now: now, Tenant: c.key.Tenant, Copies: func(s ring.Store) []coverage.Copy { return copies[s] }}
 	for i, p := range c.nodes {

@@ -142,7 +142,7 @@ func eachSeries(ctx context.Context, inputs []Input, o Options, neededBytes func
 		}
 	}
 	var throttle pace.Throttle
-	s := series{merge: o.Merge}
+	s := series{merge: o.Merge, quorum: o.Repeat.Quorum}
 	for n := 0; ; n++ {
 		if n%progressEvery == 0 {
 			if err := errors.Join(ctx.Err(), o.Progress(neededBytes())); err != nil {

@@ -69,7 +69,7 @@ func (s *series) allPolls(group []chunk) (map[int64]*vote.Poll, error) {
 		}
 		for _, at := range samples {
 			if polls[at.t] == nil {
-				polls[at.t] = &vote.Poll{}
+				polls[at.t] = &vote.Poll{Quorum: s.quorum}
 			}
 			for _, m := range held {
 				polls[at.t].Add(at.value, uint32(m.Ref), m.Chunk.Bytes())

@@ -31,7 +31,8 @@ func compareChunks(a, b chunk) int {
 
 // series merges one series at a time, reusing its buffers.
 type series struct {
-	merge Samples
+	merge  Samples
+	quorum int // see vote.Poll
 
 	labels   labels.Labels
 	deleted  tombstones.Intervals

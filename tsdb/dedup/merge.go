@@ -375,6 +375,13 @@ func MergeChunks(all []chunks.Meta) chunkenc.Iterator {
 	return mergeWith(&Votes{Mode: CountVotes}, all)
 }
 
+// MergeWithQuorum returns a function like MergeChunks for a known write quorum.
+func MergeWithQuorum(quorum int) func([]chunks.Meta) chunkenc.Iterator {
+	return func(all []chunks.Meta) chunkenc.Iterator {
+		return mergeWith(&Votes{Mode: CountVotes, Quorum: quorum}, all)
+	}
+}
+
 // MergeGreatest is like MergeChunks, but the greatest value always wins, as in a query of the bucket.
 func MergeGreatest(all []chunks.Meta) chunkenc.Iterator { return mergeWith(nil, all) }
 

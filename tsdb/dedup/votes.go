@@ -34,6 +34,7 @@ const maxTiedSeries = 5
 // Votes records the conflicting values that one run of a query has encountered.
 type Votes struct {
 	Mode     VoteMode
+	Quorum   int // see vote.Poll
 	Disputed atomic.Bool
 
 	mu      sync.Mutex
@@ -90,7 +91,7 @@ func (c Chunk) IsRuling() bool { return c.MinTime == c.MaxTime && vote.MarkOf(c.
 // choose returns the chunk sequence whose value wins when replicas disagree at the current
 // timestamp. The greatest argument is the sequence with the greatest value at that timestamp.
 func (v *Votes) choose(ls labels.Labels, rows []*chunkRow, greatest *chunkRow) *chunkRow {
-	poll, byValue := vote.Poll{Values: make([]vote.Value, 0, 4)}, make([]*chunkRow, 0, 4)
+	poll, byValue := vote.Poll{Values: make([]vote.Value, 0, 4), Quorum: v.Quorum}, make([]*chunkRow, 0, 4)
 	for _, l := range rows {
 		if l.kind == chunkenc.ValNone || l.t != greatest.t {
 			continue

@@ -13,11 +13,20 @@ import (
 // Poll holds the values of one series and timestamp. Its sets of nodes have one bit per node.
 type Poll struct {
 	Values []Value
-	// ReplicaSets, if known, has the nodes of each epoch that can have stored the sample.
-	ReplicaSets []uint32
+	// Quorum is the write quorum, or 0 if it is unknown. Values that both have that many voters are tied.
+	Quorum int
+	// Epochs, if known, lists all epochs in which the sample can have been written.
+	Epochs []Epoch
 
 	outvoted []uint64 // values that lost an earlier poll
 	tied     uint32   // nodes that have a Tied ruling
+}
+
+// An Epoch describes the replicas of a series in one period.
+type Epoch struct {
+	Replicas uint32
+	// Absent counts the other replicas that may have had any value.
+	Absent, Quorum int
 }
 
 // Value is one of the values in a poll.
@@ -111,26 +120,28 @@ func (p *Poll) compare(v, o Value) (lead int, outvoted bool) {
 		return lead, lead < 0
 	}
 	votes, against := size(v.Voters), size(o.Voters)
-	if min(votes, against) >= 2 && len(p.ReplicaSets) > 0 {
-		votes, against = p.mostInOneEpoch(v.Voters), p.mostInOneEpoch(o.Voters)
-	}
-	if votes <= against || votes < 2 {
+	switch mine, theirs := p.mayBeAcknowledged(v), p.mayBeAcknowledged(o); {
+	case mine && !theirs && votes >= 2:
+		return math.MaxInt, false
+	case theirs && !mine && against >= 2:
+		return -1, true
+	case p.Quorum >= 2 && min(votes, against) >= p.Quorum:
+		return -1, false
+	case votes <= against || votes < 2:
 		return -1, votes < against
 	}
-	// Absent replicas must not be able to draw level: with voters from several epochs, the smaller group can be the quorum.
-	return votes - against - max(size(p.Abstainers()), 1), false
+	// Missing votes must not be able to draw level: with voters from several epochs, the smaller group can be the quorum.
+	return votes - against - size(p.Abstainers()) - 1, false
 }
 
-// mostInOneEpoch returns the most voters that can have stored one write. A voter of no known epoch counts in each.
-func (p *Poll) mostInOneEpoch(voters uint32) (most int) {
-	unknown := voters
-	for _, replicas := range p.ReplicaSets {
-		unknown &^= replicas
+// mayBeAcknowledged reports false if a value cannot have had a quorum in any epoch. A node of no known epoch counts in each.
+func (p *Poll) mayBeAcknowledged(v Value) bool {
+	nodes := v.Voters | p.Abstainers()
+	unknown := nodes
+	for _, e := range p.Epochs {
+		unknown &^= e.Replicas
 	}
-	for _, replicas := range p.ReplicaSets {
-		most = max(most, size(voters&replicas|unknown))
-	}
-	return most
+	return len(p.Epochs) == 0 || slices.ContainsFunc(p.Epochs, func(e Epoch) bool { return size(nodes&e.Replicas|unknown)+e.Absent >= e.Quorum })
 }
 
 // margin returns how many more nodes vote for v than have only o.

@@ -52,19 +52,22 @@ func TestAPollIsCertainOnlyOfValuesThatCannotHaveBeenRefused(t *testing.T) {
 	}
 }
 
+// Nodes 0 and 1 vote for 5, and nodes 2 to 4 for 9.
 func TestVotesFromDifferentEpochsDoNotAddUp(t *testing.T) {
+	retries := []Epoch{{0b00111, 0, 2}, {0b01011, 0, 2}, {0b10011, 0, 2}}
 	for _, c := range []struct {
 		name     string
-		sets     []uint32
+		poll     Poll
 		outvoted []bool
 	}{
-		{"unknown epochs", nil, []bool{true, false}},
-		{"one epoch", []uint32{0b11111}, []bool{true, false}},
-		{"a retry in each epoch", []uint32{0b00111, 0b01011, 0b10011}, []bool{false, true}},
-		{"a quorum for each value", []uint32{0b00111, 0b01011, 0b10011, 0b01101}, []bool{false, false}},
-		{"voters of no known epoch", []uint32{0b00111}, []bool{true, false}},
+		{"five replicas", Poll{Quorum: 3}, []bool{true, false}},
+		{"unknown epochs", Poll{Quorum: 2}, []bool{false, false}},
+		{"a retry in each epoch", Poll{Quorum: 2, Epochs: retries}, []bool{false, true}},
+		{"a quorum for each value", Poll{Quorum: 2, Epochs: append(retries, Epoch{0b01101, 0, 2})}, []bool{false, false}},
+		{"an absent replica", Poll{Quorum: 2, Epochs: append(retries, Epoch{0b01001, 1, 2})}, []bool{false, false}},
+		{"voters of no known epoch", Poll{Quorum: 2, Epochs: retries[:1]}, []bool{false, false}},
 	} {
-		p := Poll{ReplicaSets: c.sets}
+		p := c.poll
 		p.Add(5, 0b00011, nil)
 		p.Add(9, 0b11100, nil)
 		p.Count()
