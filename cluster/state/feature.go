@@ -23,6 +23,9 @@ const (
 	PackedBlocks Feature = 11
 	// Folding enables the setting query_folding, and folds on the members.
 	Folding Feature = 11
+	// SharedTenants enables tokens that are bound to labels or cover all tenants, series_per_metric and rules.also. An older
+	// node would ignore them.
+	SharedTenants Feature = 11
 	// featureUnhashedTexts leaves events and the texts of refusals out of State.Hash.
 	featureUnhashedTexts Feature = 11
 )
@@ -87,5 +90,35 @@ func requirementOf(cmd *clusterpb.Command) (f Feature, field string) {
 	case s != nil && s.QueryFolding != nil:
 		return Folding, "query_folding"
 	}
+	specs := []*clusterpb.TenantSpec{cmd.GetPutTenant().GetSpec(), cmd.GetPutSettings().GetSettings().GetTenantDefaults(), cmd.GetRestoreState().GetSettings().GetTenantDefaults()}
+	tokens := []*clusterpb.TenantToken{cmd.GetCreateTenantToken().GetToken()}
+	for _, t := range cmd.GetRestoreState().GetTenants() {
+		specs = append(specs, t.GetSpec())
+		tokens = append(tokens, t.GetTokens()...)
+	}
+	if field := sharingField(specs, tokens); field != "" {
+		return SharedTenants, field
+	}
 	return 0, ""
+}
+
+// sharingField returns a field that needs SharedTenants, or "".
+func sharingField(specs []*clusterpb.TenantSpec, tokens []*clusterpb.TenantToken) string {
+	for _, spec := range specs {
+		switch {
+		case spec.GetSeriesPerMetric() != nil:
+			return "series_per_metric"
+		case len(spec.GetRules().GetAlso()) > 0:
+			return "rules.also"
+		}
+	}
+	for _, token := range tokens {
+		switch {
+		case len(token.GetLabels()) > 0:
+			return "labels"
+		case token.GetMatch() != "":
+			return "match"
+		}
+	}
+	return ""
 }

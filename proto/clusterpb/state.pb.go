@@ -2865,6 +2865,8 @@ type TenantSpec struct {
 	Rules      *RuleOptions `protobuf:"bytes,117,opt,name=rules,proto3" json:"rules,omitempty"`
 	// Never empty, and not allowed in the defaults.
 	SeriesRetention *SeriesRetention `protobuf:"bytes,118,opt,name=series_retention,json=seriesRetention,proto3" json:"series_retention,omitempty"`
+	// If present, it replaces the default as a whole.
+	SeriesPerMetric *SeriesPerMetric `protobuf:"bytes,119,opt,name=series_per_metric,json=seriesPerMetric,proto3" json:"series_per_metric,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -2997,6 +2999,119 @@ func (x *TenantSpec) GetSeriesRetention() *SeriesRetention {
 	return nil
 }
 
+func (x *TenantSpec) GetSeriesPerMetric() *SeriesPerMetric {
+	if x != nil {
+		return x.SeriesPerMetric
+	}
+	return nil
+}
+
+// SeriesPerMetric limits the active series of each metric name. 0 means no limit.
+type SeriesPerMetric struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Default int64                  `protobuf:"varint,1,opt,name=default,proto3" json:"default,omitempty"`
+	// The exceptions, sorted by name.
+	Metrics       []*MetricLimit `protobuf:"bytes,2,rep,name=metrics,proto3" json:"metrics,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SeriesPerMetric) Reset() {
+	*x = SeriesPerMetric{}
+	mi := &file_clusterpb_state_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SeriesPerMetric) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SeriesPerMetric) ProtoMessage() {}
+
+func (x *SeriesPerMetric) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_state_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SeriesPerMetric.ProtoReflect.Descriptor instead.
+func (*SeriesPerMetric) Descriptor() ([]byte, []int) {
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *SeriesPerMetric) GetDefault() int64 {
+	if x != nil {
+		return x.Default
+	}
+	return 0
+}
+
+func (x *SeriesPerMetric) GetMetrics() []*MetricLimit {
+	if x != nil {
+		return x.Metrics
+	}
+	return nil
+}
+
+type MetricLimit struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Series        int64                  `protobuf:"varint,2,opt,name=series,proto3" json:"series,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MetricLimit) Reset() {
+	*x = MetricLimit{}
+	mi := &file_clusterpb_state_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MetricLimit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MetricLimit) ProtoMessage() {}
+
+func (x *MetricLimit) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_state_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MetricLimit.ProtoReflect.Descriptor instead.
+func (*MetricLimit) Descriptor() ([]byte, []int) {
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *MetricLimit) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *MetricLimit) GetSeries() int64 {
+	if x != nil {
+		return x.Series
+	}
+	return 0
+}
+
 // RuleOptions configures a tenant's recording and alerting rules. Each absent field uses its default.
 type RuleOptions struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3012,13 +3127,15 @@ type RuleOptions struct {
 	MaxSampleWaitMs *int64 `protobuf:"varint,6,opt,name=max_sample_wait_ms,json=maxSampleWaitMs,proto3,oneof" json:"max_sample_wait_ms,omitempty"`
 	// The query_offset of groups that have none.
 	QueryOffsetMs *int64 `protobuf:"varint,7,opt,name=query_offset_ms,json=queryOffsetMs,proto3,oneof" json:"query_offset_ms,omitempty"`
+	// The sorted IDs of the other tenants that the rules read, or only "*". Not allowed in the defaults.
+	Also          []string `protobuf:"bytes,8,rep,name=also,proto3" json:"also,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RuleOptions) Reset() {
 	*x = RuleOptions{}
-	mi := &file_clusterpb_state_proto_msgTypes[24]
+	mi := &file_clusterpb_state_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3030,7 +3147,7 @@ func (x *RuleOptions) String() string {
 func (*RuleOptions) ProtoMessage() {}
 
 func (x *RuleOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[24]
+	mi := &file_clusterpb_state_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3043,7 +3160,7 @@ func (x *RuleOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RuleOptions.ProtoReflect.Descriptor instead.
 func (*RuleOptions) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{24}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RuleOptions) GetAlertmanager() string {
@@ -3095,6 +3212,13 @@ func (x *RuleOptions) GetQueryOffsetMs() int64 {
 	return 0
 }
 
+func (x *RuleOptions) GetAlso() []string {
+	if x != nil {
+		return x.Also
+	}
+	return nil
+}
+
 // ExternalLabels are added to notifications. They are sorted by name.
 type ExternalLabels struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3105,7 +3229,7 @@ type ExternalLabels struct {
 
 func (x *ExternalLabels) Reset() {
 	*x = ExternalLabels{}
-	mi := &file_clusterpb_state_proto_msgTypes[25]
+	mi := &file_clusterpb_state_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3117,7 +3241,7 @@ func (x *ExternalLabels) String() string {
 func (*ExternalLabels) ProtoMessage() {}
 
 func (x *ExternalLabels) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[25]
+	mi := &file_clusterpb_state_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3130,7 +3254,7 @@ func (x *ExternalLabels) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExternalLabels.ProtoReflect.Descriptor instead.
 func (*ExternalLabels) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{25}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ExternalLabels) GetLabels() []*ExternalLabel {
@@ -3150,7 +3274,7 @@ type ExternalLabel struct {
 
 func (x *ExternalLabel) Reset() {
 	*x = ExternalLabel{}
-	mi := &file_clusterpb_state_proto_msgTypes[26]
+	mi := &file_clusterpb_state_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3162,7 +3286,7 @@ func (x *ExternalLabel) String() string {
 func (*ExternalLabel) ProtoMessage() {}
 
 func (x *ExternalLabel) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[26]
+	mi := &file_clusterpb_state_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3175,7 +3299,7 @@ func (x *ExternalLabel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExternalLabel.ProtoReflect.Descriptor instead.
 func (*ExternalLabel) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{26}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ExternalLabel) GetName() string {
@@ -3215,7 +3339,7 @@ type RuleFile struct {
 
 func (x *RuleFile) Reset() {
 	*x = RuleFile{}
-	mi := &file_clusterpb_state_proto_msgTypes[27]
+	mi := &file_clusterpb_state_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3227,7 +3351,7 @@ func (x *RuleFile) String() string {
 func (*RuleFile) ProtoMessage() {}
 
 func (x *RuleFile) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[27]
+	mi := &file_clusterpb_state_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3240,7 +3364,7 @@ func (x *RuleFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RuleFile.ProtoReflect.Descriptor instead.
 func (*RuleFile) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{27}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RuleFile) GetTenant() string {
@@ -3327,7 +3451,7 @@ type Fsync struct {
 
 func (x *Fsync) Reset() {
 	*x = Fsync{}
-	mi := &file_clusterpb_state_proto_msgTypes[28]
+	mi := &file_clusterpb_state_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3339,7 +3463,7 @@ func (x *Fsync) String() string {
 func (*Fsync) ProtoMessage() {}
 
 func (x *Fsync) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[28]
+	mi := &file_clusterpb_state_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3352,7 +3476,7 @@ func (x *Fsync) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fsync.ProtoReflect.Descriptor instead.
 func (*Fsync) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{28}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Fsync) GetRevision() uint64 {
@@ -3391,7 +3515,7 @@ type OTLPOptions struct {
 
 func (x *OTLPOptions) Reset() {
 	*x = OTLPOptions{}
-	mi := &file_clusterpb_state_proto_msgTypes[29]
+	mi := &file_clusterpb_state_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3403,7 +3527,7 @@ func (x *OTLPOptions) String() string {
 func (*OTLPOptions) ProtoMessage() {}
 
 func (x *OTLPOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[29]
+	mi := &file_clusterpb_state_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3416,7 +3540,7 @@ func (x *OTLPOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OTLPOptions.ProtoReflect.Descriptor instead.
 func (*OTLPOptions) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{29}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *OTLPOptions) GetPromoteResourceAttributes() []string {
@@ -3456,7 +3580,7 @@ type HAOptions struct {
 
 func (x *HAOptions) Reset() {
 	*x = HAOptions{}
-	mi := &file_clusterpb_state_proto_msgTypes[30]
+	mi := &file_clusterpb_state_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3468,7 +3592,7 @@ func (x *HAOptions) String() string {
 func (*HAOptions) ProtoMessage() {}
 
 func (x *HAOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[30]
+	mi := &file_clusterpb_state_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3481,7 +3605,7 @@ func (x *HAOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HAOptions.ProtoReflect.Descriptor instead.
 func (*HAOptions) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{30}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *HAOptions) GetEnabled() bool {
@@ -3531,7 +3655,7 @@ type QueryOptions struct {
 
 func (x *QueryOptions) Reset() {
 	*x = QueryOptions{}
-	mi := &file_clusterpb_state_proto_msgTypes[31]
+	mi := &file_clusterpb_state_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3543,7 +3667,7 @@ func (x *QueryOptions) String() string {
 func (*QueryOptions) ProtoMessage() {}
 
 func (x *QueryOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[31]
+	mi := &file_clusterpb_state_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3556,7 +3680,7 @@ func (x *QueryOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryOptions.ProtoReflect.Descriptor instead.
 func (*QueryOptions) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{31}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *QueryOptions) GetExperimentalFunctions() bool {
@@ -3577,7 +3701,7 @@ type RelabelRules struct {
 
 func (x *RelabelRules) Reset() {
 	*x = RelabelRules{}
-	mi := &file_clusterpb_state_proto_msgTypes[32]
+	mi := &file_clusterpb_state_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3589,7 +3713,7 @@ func (x *RelabelRules) String() string {
 func (*RelabelRules) ProtoMessage() {}
 
 func (x *RelabelRules) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[32]
+	mi := &file_clusterpb_state_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3602,7 +3726,7 @@ func (x *RelabelRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelabelRules.ProtoReflect.Descriptor instead.
 func (*RelabelRules) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{32}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RelabelRules) GetRules() []*RelabelRule {
@@ -3628,7 +3752,7 @@ type RelabelRule struct {
 
 func (x *RelabelRule) Reset() {
 	*x = RelabelRule{}
-	mi := &file_clusterpb_state_proto_msgTypes[33]
+	mi := &file_clusterpb_state_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3640,7 +3764,7 @@ func (x *RelabelRule) String() string {
 func (*RelabelRule) ProtoMessage() {}
 
 func (x *RelabelRule) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[33]
+	mi := &file_clusterpb_state_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3653,7 +3777,7 @@ func (x *RelabelRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelabelRule.ProtoReflect.Descriptor instead.
 func (*RelabelRule) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{33}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RelabelRule) GetSourceLabels() []string {
@@ -3726,7 +3850,7 @@ type Limits struct {
 
 func (x *Limits) Reset() {
 	*x = Limits{}
-	mi := &file_clusterpb_state_proto_msgTypes[34]
+	mi := &file_clusterpb_state_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3738,7 +3862,7 @@ func (x *Limits) String() string {
 func (*Limits) ProtoMessage() {}
 
 func (x *Limits) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[34]
+	mi := &file_clusterpb_state_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3751,7 +3875,7 @@ func (x *Limits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limits.ProtoReflect.Descriptor instead.
 func (*Limits) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{34}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Limits) GetActiveSeries() int64 {
@@ -3859,7 +3983,7 @@ type Route struct {
 
 func (x *Route) Reset() {
 	*x = Route{}
-	mi := &file_clusterpb_state_proto_msgTypes[35]
+	mi := &file_clusterpb_state_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3871,7 +3995,7 @@ func (x *Route) String() string {
 func (*Route) ProtoMessage() {}
 
 func (x *Route) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[35]
+	mi := &file_clusterpb_state_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3884,7 +4008,7 @@ func (x *Route) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Route.ProtoReflect.Descriptor instead.
 func (*Route) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{35}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Route) GetRing() uint64 {
@@ -3958,14 +4082,18 @@ type TenantToken struct {
 	// An optional description, which need not be unique.
 	Name string `protobuf:"bytes,44,opt,name=name,proto3" json:"name,omitempty"`
 	// The ID of the token that this token was rotated from.
-	Replaces      string `protobuf:"bytes,45,opt,name=replaces,proto3" json:"replaces,omitempty"`
+	Replaces string `protobuf:"bytes,45,opt,name=replaces,proto3" json:"replaces,omitempty"`
+	// The labels that each written series gets, and that each read series must have, sorted by name.
+	Labels []*ExternalLabel `protobuf:"bytes,46,rep,name=labels,proto3" json:"labels,omitempty"`
+	// A selector that each read series must match.
+	Match         string `protobuf:"bytes,47,opt,name=match,proto3" json:"match,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TenantToken) Reset() {
 	*x = TenantToken{}
-	mi := &file_clusterpb_state_proto_msgTypes[36]
+	mi := &file_clusterpb_state_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3977,7 +4105,7 @@ func (x *TenantToken) String() string {
 func (*TenantToken) ProtoMessage() {}
 
 func (x *TenantToken) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[36]
+	mi := &file_clusterpb_state_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3990,7 +4118,7 @@ func (x *TenantToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantToken.ProtoReflect.Descriptor instead.
 func (*TenantToken) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{36}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *TenantToken) GetId() string {
@@ -4056,6 +4184,20 @@ func (x *TenantToken) GetReplaces() string {
 	return ""
 }
 
+func (x *TenantToken) GetLabels() []*ExternalLabel {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *TenantToken) GetMatch() string {
+	if x != nil {
+		return x.Match
+	}
+	return ""
+}
+
 // CoveredTenant binds a token to one incarnation of a tenant, so that the token does not cover a later
 // tenant with the same ID.
 type CoveredTenant struct {
@@ -4068,7 +4210,7 @@ type CoveredTenant struct {
 
 func (x *CoveredTenant) Reset() {
 	*x = CoveredTenant{}
-	mi := &file_clusterpb_state_proto_msgTypes[37]
+	mi := &file_clusterpb_state_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4080,7 +4222,7 @@ func (x *CoveredTenant) String() string {
 func (*CoveredTenant) ProtoMessage() {}
 
 func (x *CoveredTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[37]
+	mi := &file_clusterpb_state_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4093,7 +4235,7 @@ func (x *CoveredTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoveredTenant.ProtoReflect.Descriptor instead.
 func (*CoveredTenant) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{37}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *CoveredTenant) GetId() string {
@@ -4131,7 +4273,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_clusterpb_state_proto_msgTypes[38]
+	mi := &file_clusterpb_state_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4143,7 +4285,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[38]
+	mi := &file_clusterpb_state_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4156,7 +4298,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{38}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Tombstone) GetTenant() string {
@@ -4241,7 +4383,7 @@ type Purge struct {
 
 func (x *Purge) Reset() {
 	*x = Purge{}
-	mi := &file_clusterpb_state_proto_msgTypes[39]
+	mi := &file_clusterpb_state_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4253,7 +4395,7 @@ func (x *Purge) String() string {
 func (*Purge) ProtoMessage() {}
 
 func (x *Purge) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[39]
+	mi := &file_clusterpb_state_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4266,7 +4408,7 @@ func (x *Purge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purge.ProtoReflect.Descriptor instead.
 func (*Purge) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{39}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Purge) GetTenant() string {
@@ -4337,7 +4479,7 @@ type OtherBlocks struct {
 
 func (x *OtherBlocks) Reset() {
 	*x = OtherBlocks{}
-	mi := &file_clusterpb_state_proto_msgTypes[40]
+	mi := &file_clusterpb_state_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4349,7 +4491,7 @@ func (x *OtherBlocks) String() string {
 func (*OtherBlocks) ProtoMessage() {}
 
 func (x *OtherBlocks) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[40]
+	mi := &file_clusterpb_state_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4362,7 +4504,7 @@ func (x *OtherBlocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OtherBlocks.ProtoReflect.Descriptor instead.
 func (*OtherBlocks) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{40}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *OtherBlocks) GetReplica() string {
@@ -4426,7 +4568,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_clusterpb_state_proto_msgTypes[41]
+	mi := &file_clusterpb_state_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4438,7 +4580,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[41]
+	mi := &file_clusterpb_state_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4451,7 +4593,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{41}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Settings) GetDefaultTenant() string {
@@ -4653,7 +4795,7 @@ type Networks struct {
 
 func (x *Networks) Reset() {
 	*x = Networks{}
-	mi := &file_clusterpb_state_proto_msgTypes[42]
+	mi := &file_clusterpb_state_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4665,7 +4807,7 @@ func (x *Networks) String() string {
 func (*Networks) ProtoMessage() {}
 
 func (x *Networks) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[42]
+	mi := &file_clusterpb_state_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4678,7 +4820,7 @@ func (x *Networks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Networks.ProtoReflect.Descriptor instead.
 func (*Networks) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{42}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Networks) GetNetworks() []string {
@@ -4698,7 +4840,7 @@ type LabelNames struct {
 
 func (x *LabelNames) Reset() {
 	*x = LabelNames{}
-	mi := &file_clusterpb_state_proto_msgTypes[43]
+	mi := &file_clusterpb_state_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4710,7 +4852,7 @@ func (x *LabelNames) String() string {
 func (*LabelNames) ProtoMessage() {}
 
 func (x *LabelNames) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[43]
+	mi := &file_clusterpb_state_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4723,7 +4865,7 @@ func (x *LabelNames) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LabelNames.ProtoReflect.Descriptor instead.
 func (*LabelNames) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{43}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *LabelNames) GetNames() []string {
@@ -4758,7 +4900,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_clusterpb_state_proto_msgTypes[44]
+	mi := &file_clusterpb_state_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4770,7 +4912,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[44]
+	mi := &file_clusterpb_state_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4783,7 +4925,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{44}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Token) GetId() string {
@@ -4874,7 +5016,7 @@ type TokenUse struct {
 
 func (x *TokenUse) Reset() {
 	*x = TokenUse{}
-	mi := &file_clusterpb_state_proto_msgTypes[45]
+	mi := &file_clusterpb_state_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4886,7 +5028,7 @@ func (x *TokenUse) String() string {
 func (*TokenUse) ProtoMessage() {}
 
 func (x *TokenUse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[45]
+	mi := &file_clusterpb_state_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4899,7 +5041,7 @@ func (x *TokenUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenUse.ProtoReflect.Descriptor instead.
 func (*TokenUse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{45}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *TokenUse) GetName() string {
@@ -4935,7 +5077,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_clusterpb_state_proto_msgTypes[46]
+	mi := &file_clusterpb_state_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4947,7 +5089,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[46]
+	mi := &file_clusterpb_state_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4960,7 +5102,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{46}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Event) GetRevision() uint64 {
@@ -5031,7 +5173,7 @@ type FieldChange struct {
 
 func (x *FieldChange) Reset() {
 	*x = FieldChange{}
-	mi := &file_clusterpb_state_proto_msgTypes[47]
+	mi := &file_clusterpb_state_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5043,7 +5185,7 @@ func (x *FieldChange) String() string {
 func (*FieldChange) ProtoMessage() {}
 
 func (x *FieldChange) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[47]
+	mi := &file_clusterpb_state_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5056,7 +5198,7 @@ func (x *FieldChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FieldChange.ProtoReflect.Descriptor instead.
 func (*FieldChange) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{47}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *FieldChange) GetField() string {
@@ -5100,7 +5242,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_clusterpb_state_proto_msgTypes[48]
+	mi := &file_clusterpb_state_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5112,7 +5254,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[48]
+	mi := &file_clusterpb_state_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5125,7 +5267,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{48}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Request) GetId() []byte {
@@ -5239,7 +5381,7 @@ type Cluster struct {
 
 func (x *Cluster) Reset() {
 	*x = Cluster{}
-	mi := &file_clusterpb_state_proto_msgTypes[49]
+	mi := &file_clusterpb_state_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5251,7 +5393,7 @@ func (x *Cluster) String() string {
 func (*Cluster) ProtoMessage() {}
 
 func (x *Cluster) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[49]
+	mi := &file_clusterpb_state_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5264,7 +5406,7 @@ func (x *Cluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cluster.ProtoReflect.Descriptor instead.
 func (*Cluster) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{49}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Cluster) GetName() string {
@@ -5440,7 +5582,7 @@ type WithdrawnLoss struct {
 
 func (x *WithdrawnLoss) Reset() {
 	*x = WithdrawnLoss{}
-	mi := &file_clusterpb_state_proto_msgTypes[50]
+	mi := &file_clusterpb_state_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5452,7 +5594,7 @@ func (x *WithdrawnLoss) String() string {
 func (*WithdrawnLoss) ProtoMessage() {}
 
 func (x *WithdrawnLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[50]
+	mi := &file_clusterpb_state_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5465,7 +5607,7 @@ func (x *WithdrawnLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WithdrawnLoss.ProtoReflect.Descriptor instead.
 func (*WithdrawnLoss) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{50}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *WithdrawnLoss) GetBlock() string {
@@ -5508,7 +5650,7 @@ type BucketClaim struct {
 
 func (x *BucketClaim) Reset() {
 	*x = BucketClaim{}
-	mi := &file_clusterpb_state_proto_msgTypes[51]
+	mi := &file_clusterpb_state_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5520,7 +5662,7 @@ func (x *BucketClaim) String() string {
 func (*BucketClaim) ProtoMessage() {}
 
 func (x *BucketClaim) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[51]
+	mi := &file_clusterpb_state_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5533,7 +5675,7 @@ func (x *BucketClaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BucketClaim.ProtoReflect.Descriptor instead.
 func (*BucketClaim) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{51}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *BucketClaim) GetInstance() int64 {
@@ -5613,7 +5755,7 @@ type OtherInstance struct {
 
 func (x *OtherInstance) Reset() {
 	*x = OtherInstance{}
-	mi := &file_clusterpb_state_proto_msgTypes[52]
+	mi := &file_clusterpb_state_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5625,7 +5767,7 @@ func (x *OtherInstance) String() string {
 func (*OtherInstance) ProtoMessage() {}
 
 func (x *OtherInstance) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[52]
+	mi := &file_clusterpb_state_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5638,7 +5780,7 @@ func (x *OtherInstance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OtherInstance.ProtoReflect.Descriptor instead.
 func (*OtherInstance) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{52}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *OtherInstance) GetRenewal() string {
@@ -5674,7 +5816,7 @@ type RetentionRaise struct {
 
 func (x *RetentionRaise) Reset() {
 	*x = RetentionRaise{}
-	mi := &file_clusterpb_state_proto_msgTypes[53]
+	mi := &file_clusterpb_state_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5686,7 +5828,7 @@ func (x *RetentionRaise) String() string {
 func (*RetentionRaise) ProtoMessage() {}
 
 func (x *RetentionRaise) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[53]
+	mi := &file_clusterpb_state_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5699,7 +5841,7 @@ func (x *RetentionRaise) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionRaise.ProtoReflect.Descriptor instead.
 func (*RetentionRaise) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{53}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RetentionRaise) GetRevision() uint64 {
@@ -5738,7 +5880,7 @@ type AcceptedLoss struct {
 
 func (x *AcceptedLoss) Reset() {
 	*x = AcceptedLoss{}
-	mi := &file_clusterpb_state_proto_msgTypes[54]
+	mi := &file_clusterpb_state_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5750,7 +5892,7 @@ func (x *AcceptedLoss) String() string {
 func (*AcceptedLoss) ProtoMessage() {}
 
 func (x *AcceptedLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[54]
+	mi := &file_clusterpb_state_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5763,7 +5905,7 @@ func (x *AcceptedLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptedLoss.ProtoReflect.Descriptor instead.
 func (*AcceptedLoss) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{54}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *AcceptedLoss) GetRing() uint64 {
@@ -5829,7 +5971,7 @@ type LatePeriod struct {
 
 func (x *LatePeriod) Reset() {
 	*x = LatePeriod{}
-	mi := &file_clusterpb_state_proto_msgTypes[55]
+	mi := &file_clusterpb_state_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5841,7 +5983,7 @@ func (x *LatePeriod) String() string {
 func (*LatePeriod) ProtoMessage() {}
 
 func (x *LatePeriod) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[55]
+	mi := &file_clusterpb_state_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5854,7 +5996,7 @@ func (x *LatePeriod) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatePeriod.ProtoReflect.Descriptor instead.
 func (*LatePeriod) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{55}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *LatePeriod) GetBeginMs() int64 {
@@ -5899,7 +6041,7 @@ type LostHistory struct {
 
 func (x *LostHistory) Reset() {
 	*x = LostHistory{}
-	mi := &file_clusterpb_state_proto_msgTypes[56]
+	mi := &file_clusterpb_state_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5911,7 +6053,7 @@ func (x *LostHistory) String() string {
 func (*LostHistory) ProtoMessage() {}
 
 func (x *LostHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[56]
+	mi := &file_clusterpb_state_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5924,7 +6066,7 @@ func (x *LostHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostHistory.ProtoReflect.Descriptor instead.
 func (*LostHistory) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{56}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *LostHistory) GetAfter() uint64 {
@@ -5990,7 +6132,7 @@ type FormerStore struct {
 
 func (x *FormerStore) Reset() {
 	*x = FormerStore{}
-	mi := &file_clusterpb_state_proto_msgTypes[57]
+	mi := &file_clusterpb_state_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6002,7 +6144,7 @@ func (x *FormerStore) String() string {
 func (*FormerStore) ProtoMessage() {}
 
 func (x *FormerStore) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[57]
+	mi := &file_clusterpb_state_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6015,7 +6157,7 @@ func (x *FormerStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormerStore.ProtoReflect.Descriptor instead.
 func (*FormerStore) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{57}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *FormerStore) GetNumber() uint32 {
@@ -6050,7 +6192,7 @@ type LostTenant struct {
 
 func (x *LostTenant) Reset() {
 	*x = LostTenant{}
-	mi := &file_clusterpb_state_proto_msgTypes[58]
+	mi := &file_clusterpb_state_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6062,7 +6204,7 @@ func (x *LostTenant) String() string {
 func (*LostTenant) ProtoMessage() {}
 
 func (x *LostTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[58]
+	mi := &file_clusterpb_state_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6075,7 +6217,7 @@ func (x *LostTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostTenant.ProtoReflect.Descriptor instead.
 func (*LostTenant) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{58}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *LostTenant) GetId() string {
@@ -6106,7 +6248,7 @@ type CARotation struct {
 
 func (x *CARotation) Reset() {
 	*x = CARotation{}
-	mi := &file_clusterpb_state_proto_msgTypes[59]
+	mi := &file_clusterpb_state_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6118,7 +6260,7 @@ func (x *CARotation) String() string {
 func (*CARotation) ProtoMessage() {}
 
 func (x *CARotation) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[59]
+	mi := &file_clusterpb_state_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6131,7 +6273,7 @@ func (x *CARotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CARotation.ProtoReflect.Descriptor instead.
 func (*CARotation) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{59}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *CARotation) GetRevision() uint64 {
@@ -6179,7 +6321,7 @@ type IssuedCertificate struct {
 
 func (x *IssuedCertificate) Reset() {
 	*x = IssuedCertificate{}
-	mi := &file_clusterpb_state_proto_msgTypes[60]
+	mi := &file_clusterpb_state_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6191,7 +6333,7 @@ func (x *IssuedCertificate) String() string {
 func (*IssuedCertificate) ProtoMessage() {}
 
 func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[60]
+	mi := &file_clusterpb_state_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6204,7 +6346,7 @@ func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedCertificate.ProtoReflect.Descriptor instead.
 func (*IssuedCertificate) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{60}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *IssuedCertificate) GetSerial() string {
@@ -6298,7 +6440,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_clusterpb_state_proto_msgTypes[61]
+	mi := &file_clusterpb_state_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6310,7 +6452,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[61]
+	mi := &file_clusterpb_state_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6323,7 +6465,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{61}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Record) GetOf() isRecord_Of {
@@ -6573,7 +6715,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_clusterpb_state_proto_msgTypes[62]
+	mi := &file_clusterpb_state_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6585,7 +6727,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[62]
+	mi := &file_clusterpb_state_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6598,7 +6740,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{62}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -6626,7 +6768,7 @@ type SnapshotFooter struct {
 
 func (x *SnapshotFooter) Reset() {
 	*x = SnapshotFooter{}
-	mi := &file_clusterpb_state_proto_msgTypes[63]
+	mi := &file_clusterpb_state_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6638,7 +6780,7 @@ func (x *SnapshotFooter) String() string {
 func (*SnapshotFooter) ProtoMessage() {}
 
 func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[63]
+	mi := &file_clusterpb_state_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6651,7 +6793,7 @@ func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFooter.ProtoReflect.Descriptor instead.
 func (*SnapshotFooter) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{63}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *SnapshotFooter) GetRecords() uint64 {
@@ -6895,7 +7037,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x06reason\x18\x04 \x01(\x0e2\x1f.muster.cluster.v1.ChoiceReasonR\x06reason\x12\x1a\n" +
 	"\bprevious\x18\x05 \x01(\tR\bprevious\x12\x17\n" +
 	"\aseen_ms\x18\x06 \x01(\x03R\x06seenMs\x12&\n" +
-	"\x0ffilled_until_ms\x18\a \x01(\x03R\rfilledUntilMs\"\xfb\x06\n" +
+	"\x0ffilled_until_ms\x18\a \x01(\x03R\rfilledUntilMs\"\xcb\a\n" +
 	"\n" +
 	"TenantSpec\x12&\n" +
 	"\fretention_ms\x18\x01 \x01(\x03H\x00R\vretentionMs\x88\x01\x01\x127\n" +
@@ -6913,14 +7055,21 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"durability\x18t \x01(\tH\x06R\n" +
 	"durability\x88\x01\x01\x124\n" +
 	"\x05rules\x18u \x01(\v2\x1e.muster.cluster.v1.RuleOptionsR\x05rules\x12M\n" +
-	"\x10series_retention\x18v \x01(\v2\".muster.cluster.v1.SeriesRetentionR\x0fseriesRetentionB\x0f\n" +
+	"\x10series_retention\x18v \x01(\v2\".muster.cluster.v1.SeriesRetentionR\x0fseriesRetention\x12N\n" +
+	"\x11series_per_metric\x18w \x01(\v2\".muster.cluster.v1.SeriesPerMetricR\x0fseriesPerMetricB\x0f\n" +
 	"\r_retention_msB\x19\n" +
 	"\x17_out_of_order_window_msB\x13\n" +
 	"\x11_future_window_msB\x13\n" +
 	"\x11_start_timestampsB\x16\n" +
 	"\x14_bucket_retention_msB\t\n" +
 	"\a_shardsB\r\n" +
-	"\v_durability\"\xcb\x03\n" +
+	"\v_durability\"e\n" +
+	"\x0fSeriesPerMetric\x12\x18\n" +
+	"\adefault\x18\x01 \x01(\x03R\adefault\x128\n" +
+	"\ametrics\x18\x02 \x03(\v2\x1e.muster.cluster.v1.MetricLimitR\ametrics\"9\n" +
+	"\vMetricLimit\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06series\x18\x02 \x01(\x03R\x06series\"\xdf\x03\n" +
 	"\vRuleOptions\x12'\n" +
 	"\falertmanager\x18\x01 \x01(\tH\x00R\falertmanager\x88\x01\x01\x12J\n" +
 	"\x0fexternal_labels\x18\x02 \x01(\v2!.muster.cluster.v1.ExternalLabelsR\x0eexternalLabels\x12&\n" +
@@ -6928,7 +7077,8 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\rgenerator_url\x18\x04 \x01(\tH\x02R\fgeneratorUrl\x88\x01\x01\x12&\n" +
 	"\fself_service\x18\x05 \x01(\bH\x03R\vselfService\x88\x01\x01\x120\n" +
 	"\x12max_sample_wait_ms\x18\x06 \x01(\x03H\x04R\x0fmaxSampleWaitMs\x88\x01\x01\x12+\n" +
-	"\x0fquery_offset_ms\x18\a \x01(\x03H\x05R\rqueryOffsetMs\x88\x01\x01B\x0f\n" +
+	"\x0fquery_offset_ms\x18\a \x01(\x03H\x05R\rqueryOffsetMs\x88\x01\x01\x12\x12\n" +
+	"\x04also\x18\b \x03(\tR\x04alsoB\x0f\n" +
 	"\r_alertmanagerB\x0f\n" +
 	"\r_external_urlB\x10\n" +
 	"\x0e_generator_urlB\x0f\n" +
@@ -7028,7 +7178,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x06end_ms\x18\x05 \x01(\x03R\x05endMs\x12\x16\n" +
 	"\x06closed\x18\x14 \x01(\x04R\x06closed\x12\x1b\n" +
 	"\tclosed_ms\x18\x15 \x01(\x03R\bclosedMs\x12\x16\n" +
-	"\x06shards\x18\x16 \x01(\rR\x06shards\"\xac\x02\n" +
+	"\x06shards\x18\x16 \x01(\rR\x06shards\"\xfc\x02\n" +
 	"\vTenantToken\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x1d\n" +
@@ -7041,7 +7191,9 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x06access\x18* \x01(\x0e2\x1e.muster.cluster.v1.TokenAccessR\x06access\x124\n" +
 	"\x04also\x18+ \x03(\v2 .muster.cluster.v1.CoveredTenantR\x04also\x12\x12\n" +
 	"\x04name\x18, \x01(\tR\x04name\x12\x1a\n" +
-	"\breplaces\x18- \x01(\tR\breplaces\"A\n" +
+	"\breplaces\x18- \x01(\tR\breplaces\x128\n" +
+	"\x06labels\x18. \x03(\v2 .muster.cluster.v1.ExternalLabelR\x06labels\x12\x14\n" +
+	"\x05match\x18/ \x01(\tR\x05match\"A\n" +
 	"\rCoveredTenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\x80\x02\n" +
@@ -7339,7 +7491,7 @@ func file_clusterpb_state_proto_rawDescGZIP() []byte {
 }
 
 var file_clusterpb_state_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 64)
+var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 66)
 var file_clusterpb_state_proto_goTypes = []any{
 	(MemberState)(0),              // 0: muster.cluster.v1.MemberState
 	(MoveCause)(0),                // 1: muster.cluster.v1.MoveCause
@@ -7375,46 +7527,48 @@ var file_clusterpb_state_proto_goTypes = []any{
 	(*FormerRetention)(nil),       // 31: muster.cluster.v1.FormerRetention
 	(*SenderGroup)(nil),           // 32: muster.cluster.v1.SenderGroup
 	(*TenantSpec)(nil),            // 33: muster.cluster.v1.TenantSpec
-	(*RuleOptions)(nil),           // 34: muster.cluster.v1.RuleOptions
-	(*ExternalLabels)(nil),        // 35: muster.cluster.v1.ExternalLabels
-	(*ExternalLabel)(nil),         // 36: muster.cluster.v1.ExternalLabel
-	(*RuleFile)(nil),              // 37: muster.cluster.v1.RuleFile
-	(*Fsync)(nil),                 // 38: muster.cluster.v1.Fsync
-	(*OTLPOptions)(nil),           // 39: muster.cluster.v1.OTLPOptions
-	(*HAOptions)(nil),             // 40: muster.cluster.v1.HAOptions
-	(*QueryOptions)(nil),          // 41: muster.cluster.v1.QueryOptions
-	(*RelabelRules)(nil),          // 42: muster.cluster.v1.RelabelRules
-	(*RelabelRule)(nil),           // 43: muster.cluster.v1.RelabelRule
-	(*Limits)(nil),                // 44: muster.cluster.v1.Limits
-	(*Route)(nil),                 // 45: muster.cluster.v1.Route
-	(*TenantToken)(nil),           // 46: muster.cluster.v1.TenantToken
-	(*CoveredTenant)(nil),         // 47: muster.cluster.v1.CoveredTenant
-	(*Tombstone)(nil),             // 48: muster.cluster.v1.Tombstone
-	(*Purge)(nil),                 // 49: muster.cluster.v1.Purge
-	(*OtherBlocks)(nil),           // 50: muster.cluster.v1.OtherBlocks
-	(*Settings)(nil),              // 51: muster.cluster.v1.Settings
-	(*Networks)(nil),              // 52: muster.cluster.v1.Networks
-	(*LabelNames)(nil),            // 53: muster.cluster.v1.LabelNames
-	(*Token)(nil),                 // 54: muster.cluster.v1.Token
-	(*TokenUse)(nil),              // 55: muster.cluster.v1.TokenUse
-	(*Event)(nil),                 // 56: muster.cluster.v1.Event
-	(*FieldChange)(nil),           // 57: muster.cluster.v1.FieldChange
-	(*Request)(nil),               // 58: muster.cluster.v1.Request
-	(*Cluster)(nil),               // 59: muster.cluster.v1.Cluster
-	(*WithdrawnLoss)(nil),         // 60: muster.cluster.v1.WithdrawnLoss
-	(*BucketClaim)(nil),           // 61: muster.cluster.v1.BucketClaim
-	(*OtherInstance)(nil),         // 62: muster.cluster.v1.OtherInstance
-	(*RetentionRaise)(nil),        // 63: muster.cluster.v1.RetentionRaise
-	(*AcceptedLoss)(nil),          // 64: muster.cluster.v1.AcceptedLoss
-	(*LatePeriod)(nil),            // 65: muster.cluster.v1.LatePeriod
-	(*LostHistory)(nil),           // 66: muster.cluster.v1.LostHistory
-	(*FormerStore)(nil),           // 67: muster.cluster.v1.FormerStore
-	(*LostTenant)(nil),            // 68: muster.cluster.v1.LostTenant
-	(*CARotation)(nil),            // 69: muster.cluster.v1.CARotation
-	(*IssuedCertificate)(nil),     // 70: muster.cluster.v1.IssuedCertificate
-	(*Record)(nil),                // 71: muster.cluster.v1.Record
-	(*SnapshotHeader)(nil),        // 72: muster.cluster.v1.SnapshotHeader
-	(*SnapshotFooter)(nil),        // 73: muster.cluster.v1.SnapshotFooter
+	(*SeriesPerMetric)(nil),       // 34: muster.cluster.v1.SeriesPerMetric
+	(*MetricLimit)(nil),           // 35: muster.cluster.v1.MetricLimit
+	(*RuleOptions)(nil),           // 36: muster.cluster.v1.RuleOptions
+	(*ExternalLabels)(nil),        // 37: muster.cluster.v1.ExternalLabels
+	(*ExternalLabel)(nil),         // 38: muster.cluster.v1.ExternalLabel
+	(*RuleFile)(nil),              // 39: muster.cluster.v1.RuleFile
+	(*Fsync)(nil),                 // 40: muster.cluster.v1.Fsync
+	(*OTLPOptions)(nil),           // 41: muster.cluster.v1.OTLPOptions
+	(*HAOptions)(nil),             // 42: muster.cluster.v1.HAOptions
+	(*QueryOptions)(nil),          // 43: muster.cluster.v1.QueryOptions
+	(*RelabelRules)(nil),          // 44: muster.cluster.v1.RelabelRules
+	(*RelabelRule)(nil),           // 45: muster.cluster.v1.RelabelRule
+	(*Limits)(nil),                // 46: muster.cluster.v1.Limits
+	(*Route)(nil),                 // 47: muster.cluster.v1.Route
+	(*TenantToken)(nil),           // 48: muster.cluster.v1.TenantToken
+	(*CoveredTenant)(nil),         // 49: muster.cluster.v1.CoveredTenant
+	(*Tombstone)(nil),             // 50: muster.cluster.v1.Tombstone
+	(*Purge)(nil),                 // 51: muster.cluster.v1.Purge
+	(*OtherBlocks)(nil),           // 52: muster.cluster.v1.OtherBlocks
+	(*Settings)(nil),              // 53: muster.cluster.v1.Settings
+	(*Networks)(nil),              // 54: muster.cluster.v1.Networks
+	(*LabelNames)(nil),            // 55: muster.cluster.v1.LabelNames
+	(*Token)(nil),                 // 56: muster.cluster.v1.Token
+	(*TokenUse)(nil),              // 57: muster.cluster.v1.TokenUse
+	(*Event)(nil),                 // 58: muster.cluster.v1.Event
+	(*FieldChange)(nil),           // 59: muster.cluster.v1.FieldChange
+	(*Request)(nil),               // 60: muster.cluster.v1.Request
+	(*Cluster)(nil),               // 61: muster.cluster.v1.Cluster
+	(*WithdrawnLoss)(nil),         // 62: muster.cluster.v1.WithdrawnLoss
+	(*BucketClaim)(nil),           // 63: muster.cluster.v1.BucketClaim
+	(*OtherInstance)(nil),         // 64: muster.cluster.v1.OtherInstance
+	(*RetentionRaise)(nil),        // 65: muster.cluster.v1.RetentionRaise
+	(*AcceptedLoss)(nil),          // 66: muster.cluster.v1.AcceptedLoss
+	(*LatePeriod)(nil),            // 67: muster.cluster.v1.LatePeriod
+	(*LostHistory)(nil),           // 68: muster.cluster.v1.LostHistory
+	(*FormerStore)(nil),           // 69: muster.cluster.v1.FormerStore
+	(*LostTenant)(nil),            // 70: muster.cluster.v1.LostTenant
+	(*CARotation)(nil),            // 71: muster.cluster.v1.CARotation
+	(*IssuedCertificate)(nil),     // 72: muster.cluster.v1.IssuedCertificate
+	(*Record)(nil),                // 73: muster.cluster.v1.Record
+	(*SnapshotHeader)(nil),        // 74: muster.cluster.v1.SnapshotHeader
+	(*SnapshotFooter)(nil),        // 75: muster.cluster.v1.SnapshotFooter
 }
 var file_clusterpb_state_proto_depIdxs = []int32{
 	0,  // 0: muster.cluster.v1.Member.state:type_name -> muster.cluster.v1.MemberState
@@ -7427,11 +7581,11 @@ var file_clusterpb_state_proto_depIdxs = []int32{
 	18, // 7: muster.cluster.v1.Epoch.targets:type_name -> muster.cluster.v1.Target
 	4,  // 8: muster.cluster.v1.Tenant.state:type_name -> muster.cluster.v1.TenantState
 	33, // 9: muster.cluster.v1.Tenant.spec:type_name -> muster.cluster.v1.TenantSpec
-	45, // 10: muster.cluster.v1.Tenant.route:type_name -> muster.cluster.v1.Route
-	45, // 11: muster.cluster.v1.Tenant.past_routes:type_name -> muster.cluster.v1.Route
-	46, // 12: muster.cluster.v1.Tenant.tokens:type_name -> muster.cluster.v1.TenantToken
+	47, // 10: muster.cluster.v1.Tenant.route:type_name -> muster.cluster.v1.Route
+	47, // 11: muster.cluster.v1.Tenant.past_routes:type_name -> muster.cluster.v1.Route
+	48, // 12: muster.cluster.v1.Tenant.tokens:type_name -> muster.cluster.v1.TenantToken
 	30, // 13: muster.cluster.v1.Tenant.drops:type_name -> muster.cluster.v1.Drops
-	38, // 14: muster.cluster.v1.Tenant.fsync:type_name -> muster.cluster.v1.Fsync
+	40, // 14: muster.cluster.v1.Tenant.fsync:type_name -> muster.cluster.v1.Fsync
 	32, // 15: muster.cluster.v1.Tenant.sender_groups:type_name -> muster.cluster.v1.SenderGroup
 	31, // 16: muster.cluster.v1.Tenant.former_retention:type_name -> muster.cluster.v1.FormerRetention
 	31, // 17: muster.cluster.v1.Tenant.former_bucket_retention:type_name -> muster.cluster.v1.FormerRetention
@@ -7447,63 +7601,66 @@ var file_clusterpb_state_proto_depIdxs = []int32{
 	26, // 27: muster.cluster.v1.SeriesSelector.matchers:type_name -> muster.cluster.v1.SeriesMatcher
 	9,  // 28: muster.cluster.v1.SeriesMatcher.type:type_name -> muster.cluster.v1.SeriesMatcher.Type
 	3,  // 29: muster.cluster.v1.SenderGroup.reason:type_name -> muster.cluster.v1.ChoiceReason
-	44, // 30: muster.cluster.v1.TenantSpec.limits:type_name -> muster.cluster.v1.Limits
-	42, // 31: muster.cluster.v1.TenantSpec.relabel:type_name -> muster.cluster.v1.RelabelRules
+	46, // 30: muster.cluster.v1.TenantSpec.limits:type_name -> muster.cluster.v1.Limits
+	44, // 31: muster.cluster.v1.TenantSpec.relabel:type_name -> muster.cluster.v1.RelabelRules
 	5,  // 32: muster.cluster.v1.TenantSpec.start_timestamps:type_name -> muster.cluster.v1.StartTimestamps
-	41, // 33: muster.cluster.v1.TenantSpec.query:type_name -> muster.cluster.v1.QueryOptions
-	40, // 34: muster.cluster.v1.TenantSpec.ha:type_name -> muster.cluster.v1.HAOptions
-	39, // 35: muster.cluster.v1.TenantSpec.otlp:type_name -> muster.cluster.v1.OTLPOptions
-	34, // 36: muster.cluster.v1.TenantSpec.rules:type_name -> muster.cluster.v1.RuleOptions
+	43, // 33: muster.cluster.v1.TenantSpec.query:type_name -> muster.cluster.v1.QueryOptions
+	42, // 34: muster.cluster.v1.TenantSpec.ha:type_name -> muster.cluster.v1.HAOptions
+	41, // 35: muster.cluster.v1.TenantSpec.otlp:type_name -> muster.cluster.v1.OTLPOptions
+	36, // 36: muster.cluster.v1.TenantSpec.rules:type_name -> muster.cluster.v1.RuleOptions
 	20, // 37: muster.cluster.v1.TenantSpec.series_retention:type_name -> muster.cluster.v1.SeriesRetention
-	35, // 38: muster.cluster.v1.RuleOptions.external_labels:type_name -> muster.cluster.v1.ExternalLabels
-	36, // 39: muster.cluster.v1.ExternalLabels.labels:type_name -> muster.cluster.v1.ExternalLabel
-	43, // 40: muster.cluster.v1.RelabelRules.rules:type_name -> muster.cluster.v1.RelabelRule
-	6,  // 41: muster.cluster.v1.TenantToken.access:type_name -> muster.cluster.v1.TokenAccess
-	47, // 42: muster.cluster.v1.TenantToken.also:type_name -> muster.cluster.v1.CoveredTenant
-	19, // 43: muster.cluster.v1.Tombstone.kept:type_name -> muster.cluster.v1.Tenant
-	50, // 44: muster.cluster.v1.Purge.others:type_name -> muster.cluster.v1.OtherBlocks
-	7,  // 45: muster.cluster.v1.Settings.tenant_auth:type_name -> muster.cluster.v1.TenantAuth
-	33, // 46: muster.cluster.v1.Settings.tenant_defaults:type_name -> muster.cluster.v1.TenantSpec
-	31, // 47: muster.cluster.v1.Settings.former_retention:type_name -> muster.cluster.v1.FormerRetention
-	31, // 48: muster.cluster.v1.Settings.former_bucket_retention:type_name -> muster.cluster.v1.FormerRetention
-	53, // 49: muster.cluster.v1.Settings.ignored_external_labels:type_name -> muster.cluster.v1.LabelNames
-	52, // 50: muster.cluster.v1.Settings.trusted_networks:type_name -> muster.cluster.v1.Networks
-	8,  // 51: muster.cluster.v1.Token.role:type_name -> muster.cluster.v1.TokenRole
-	55, // 52: muster.cluster.v1.Token.used:type_name -> muster.cluster.v1.TokenUse
-	57, // 53: muster.cluster.v1.Event.changes:type_name -> muster.cluster.v1.FieldChange
-	66, // 54: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
-	69, // 55: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
-	70, // 56: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
-	65, // 57: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
-	64, // 58: muster.cluster.v1.Cluster.accepted_losses:type_name -> muster.cluster.v1.AcceptedLoss
-	28, // 59: muster.cluster.v1.Cluster.uploads:type_name -> muster.cluster.v1.UploadProgress
-	63, // 60: muster.cluster.v1.Cluster.default_raise:type_name -> muster.cluster.v1.RetentionRaise
-	29, // 61: muster.cluster.v1.Cluster.windows:type_name -> muster.cluster.v1.WindowPeriod
-	61, // 62: muster.cluster.v1.Cluster.bucket_claim:type_name -> muster.cluster.v1.BucketClaim
-	60, // 63: muster.cluster.v1.Cluster.withdrawn_losses:type_name -> muster.cluster.v1.WithdrawnLoss
-	62, // 64: muster.cluster.v1.BucketClaim.other:type_name -> muster.cluster.v1.OtherInstance
-	67, // 65: muster.cluster.v1.LostHistory.stores:type_name -> muster.cluster.v1.FormerStore
-	68, // 66: muster.cluster.v1.LostHistory.tenants:type_name -> muster.cluster.v1.LostTenant
-	72, // 67: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
-	59, // 68: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
-	51, // 69: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
-	10, // 70: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
-	12, // 71: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
-	13, // 72: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
-	14, // 73: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
-	19, // 74: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
-	48, // 75: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
-	54, // 76: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
-	56, // 77: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
-	58, // 78: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
-	73, // 79: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
-	49, // 80: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
-	37, // 81: muster.cluster.v1.Record.rule_file:type_name -> muster.cluster.v1.RuleFile
-	82, // [82:82] is the sub-list for method output_type
-	82, // [82:82] is the sub-list for method input_type
-	82, // [82:82] is the sub-list for extension type_name
-	82, // [82:82] is the sub-list for extension extendee
-	0,  // [0:82] is the sub-list for field type_name
+	34, // 38: muster.cluster.v1.TenantSpec.series_per_metric:type_name -> muster.cluster.v1.SeriesPerMetric
+	35, // 39: muster.cluster.v1.SeriesPerMetric.metrics:type_name -> muster.cluster.v1.MetricLimit
+	37, // 40: muster.cluster.v1.RuleOptions.external_labels:type_name -> muster.cluster.v1.ExternalLabels
+	38, // 41: muster.cluster.v1.ExternalLabels.labels:type_name -> muster.cluster.v1.ExternalLabel
+	45, // 42: muster.cluster.v1.RelabelRules.rules:type_name -> muster.cluster.v1.RelabelRule
+	6,  // 43: muster.cluster.v1.TenantToken.access:type_name -> muster.cluster.v1.TokenAccess
+	49, // 44: muster.cluster.v1.TenantToken.also:type_name -> muster.cluster.v1.CoveredTenant
+	38, // 45: muster.cluster.v1.TenantToken.labels:type_name -> muster.cluster.v1.ExternalLabel
+	19, // 46: muster.cluster.v1.Tombstone.kept:type_name -> muster.cluster.v1.Tenant
+	52, // 47: muster.cluster.v1.Purge.others:type_name -> muster.cluster.v1.OtherBlocks
+	7,  // 48: muster.cluster.v1.Settings.tenant_auth:type_name -> muster.cluster.v1.TenantAuth
+	33, // 49: muster.cluster.v1.Settings.tenant_defaults:type_name -> muster.cluster.v1.TenantSpec
+	31, // 50: muster.cluster.v1.Settings.former_retention:type_name -> muster.cluster.v1.FormerRetention
+	31, // 51: muster.cluster.v1.Settings.former_bucket_retention:type_name -> muster.cluster.v1.FormerRetention
+	55, // 52: muster.cluster.v1.Settings.ignored_external_labels:type_name -> muster.cluster.v1.LabelNames
+	54, // 53: muster.cluster.v1.Settings.trusted_networks:type_name -> muster.cluster.v1.Networks
+	8,  // 54: muster.cluster.v1.Token.role:type_name -> muster.cluster.v1.TokenRole
+	57, // 55: muster.cluster.v1.Token.used:type_name -> muster.cluster.v1.TokenUse
+	59, // 56: muster.cluster.v1.Event.changes:type_name -> muster.cluster.v1.FieldChange
+	68, // 57: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
+	71, // 58: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
+	72, // 59: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
+	67, // 60: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
+	66, // 61: muster.cluster.v1.Cluster.accepted_losses:type_name -> muster.cluster.v1.AcceptedLoss
+	28, // 62: muster.cluster.v1.Cluster.uploads:type_name -> muster.cluster.v1.UploadProgress
+	65, // 63: muster.cluster.v1.Cluster.default_raise:type_name -> muster.cluster.v1.RetentionRaise
+	29, // 64: muster.cluster.v1.Cluster.windows:type_name -> muster.cluster.v1.WindowPeriod
+	63, // 65: muster.cluster.v1.Cluster.bucket_claim:type_name -> muster.cluster.v1.BucketClaim
+	62, // 66: muster.cluster.v1.Cluster.withdrawn_losses:type_name -> muster.cluster.v1.WithdrawnLoss
+	64, // 67: muster.cluster.v1.BucketClaim.other:type_name -> muster.cluster.v1.OtherInstance
+	69, // 68: muster.cluster.v1.LostHistory.stores:type_name -> muster.cluster.v1.FormerStore
+	70, // 69: muster.cluster.v1.LostHistory.tenants:type_name -> muster.cluster.v1.LostTenant
+	74, // 70: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
+	61, // 71: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
+	53, // 72: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
+	10, // 73: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
+	12, // 74: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
+	13, // 75: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
+	14, // 76: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
+	19, // 77: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
+	50, // 78: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
+	56, // 79: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
+	58, // 80: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
+	60, // 81: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
+	75, // 82: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
+	51, // 83: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
+	39, // 84: muster.cluster.v1.Record.rule_file:type_name -> muster.cluster.v1.RuleFile
+	85, // [85:85] is the sub-list for method output_type
+	85, // [85:85] is the sub-list for method input_type
+	85, // [85:85] is the sub-list for extension type_name
+	85, // [85:85] is the sub-list for extension extendee
+	0,  // [0:85] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_state_proto_init() }
@@ -7512,14 +7669,14 @@ func file_clusterpb_state_proto_init() {
 		return
 	}
 	file_clusterpb_state_proto_msgTypes[23].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[24].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[29].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[30].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[26].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[31].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[32].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[33].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[34].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[41].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[61].OneofWrappers = []any{
+	file_clusterpb_state_proto_msgTypes[35].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[36].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[43].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[63].OneofWrappers = []any{
 		(*Record_Header)(nil),
 		(*Record_Cluster)(nil),
 		(*Record_Settings)(nil),
@@ -7542,7 +7699,7 @@ func file_clusterpb_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_state_proto_rawDesc), len(file_clusterpb_state_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   64,
+			NumMessages:   66,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
