@@ -127,8 +127,8 @@ func restoreTenant(e *edit, t *clusterpb.RestoredTenant) *clusterpb.Refusal {
 }
 
 func restoreTenantTokens(e *edit, t *clusterpb.RestoredTenant) *clusterpb.Refusal {
-	if len(t.GetTokens()) > maxTenantTokens {
-		return LimitReached("tokens", "tenant %s with %d tokens: at most %d", t.GetId(), len(t.GetTokens()), maxTenantTokens)
+	if limit := e.next.maxTenantTokens(); len(t.GetTokens()) > limit {
+		return LimitReached("tokens", "tenant %s with %d tokens: at most %d", t.GetId(), len(t.GetTokens()), limit)
 	}
 	next := copyOf(e.next.Tenant(t.GetId()))
 	for _, tok := range next.GetTokens() {
@@ -136,7 +136,7 @@ func restoreTenantTokens(e *edit, t *clusterpb.RestoredTenant) *clusterpb.Refusa
 	}
 	next.Tokens = nil
 	for _, tok := range t.GetTokens() {
-		if r := firstRefusal(checkName("id", "token id", tok.GetId()), checkBytes("hash", tok.GetHash(), hashLen), checkAccess(tok), checkTokenNames(tok)); r != nil {
+		if r := firstRefusal(checkName("id", "token id", tok.GetId()), checkBytes("hash", tok.GetHash(), hashLen), checkAccess(tok), checkTokenNames(tok), checkBinding(tok)); r != nil {
 			return r
 		}
 		if _, taken := e.next.tenantHashes.Get(tok.GetHash()); taken || slices.ContainsFunc(next.GetTokens(), hasID(tok.GetId())) {

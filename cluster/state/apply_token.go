@@ -171,8 +171,13 @@ func roleText(r clusterpb.TokenRole) string {
 	}
 }
 
-// maxTenantTokens limits the tokens of one tenant.
-const maxTenantTokens = 100
+// maxTenantTokens returns the limit on the tokens of one tenant.
+func (s *clusterFacts) maxTenantTokens() int {
+	if s.Supports(SharedTenants) {
+		return 1000 // a token for each machine
+	}
+	return 100
+}
 
 func createTenantToken(e *edit, c *clusterpb.CreateTenantToken) (uint64, *clusterpb.Refusal) {
 	t, r := e.tenant("tenant", c.GetTenant())
@@ -180,14 +185,14 @@ func createTenantToken(e *edit, c *clusterpb.CreateTenantToken) (uint64, *cluste
 		return 0, r
 	}
 	tok := c.GetToken()
-	if r := firstRefusal(checkName("id", "token id", tok.GetId()), checkBytes("hash", tok.GetHash(), hashLen), checkExpiry(tok.GetExpiresMs(), e.timeMs), checkAccess(tok), checkTokenNames(tok)); r != nil {
+	if r := firstRefusal(checkName("id", "token id", tok.GetId()), checkBytes("hash", tok.GetHash(), hashLen), checkExpiry(tok.GetExpiresMs(), e.timeMs), checkAccess(tok), checkTokenNames(tok), checkBinding(tok)); r != nil {
 		return 0, r
 	}
 	if _, taken := e.next.tenantHashes.Get(tok.GetHash()); taken || slices.ContainsFunc(t.GetTokens(), hasID(tok.GetId())) {
 		return 0, Refuse(clusterpb.Refusal_EXISTS, "id", "token %s exists already", tok.GetId())
 	}
-	if len(t.GetTokens()) >= maxTenantTokens {
-		return 0, LimitReached("tenant", "tenant %s has %d tokens: revoke one first", t.GetId(), maxTenantTokens)
+	if len(t.GetTokens()) >= e.next.maxTenantTokens() {
+		return 0, LimitReached("tenant", "tenant %s has %d tokens: revoke one first", t.GetId(), e.next.maxTenantTokens())
 	}
 	also, r := bindCovered(e, t.GetId(), tok)
 	if r != nil {
@@ -197,6 +202,7 @@ func createTenantToken(e *edit, c *clusterpb.CreateTenantToken) (uint64, *cluste
 	next.Tokens = append(next.Tokens, &clusterpb.TenantToken{
 		Id: tok.GetId(), Hash: bytes.Clone(tok.GetHash()), CreatedMs: e.timeMs, ExpiresMs: tok.GetExpiresMs(), CreatedBy: e.requester(),
 		Access: tok.GetAccess(), Also: also, Name: tok.GetName(), Replaces: tok.GetReplaces(),
+		Labels: copyOf(tok).GetLabels(), Match: tok.GetMatch(),
 	})
 	next.Version = e.rev
 	e.setTenant(next)
@@ -213,7 +219,7 @@ func createTenantToken(e *edit, c *clusterpb.CreateTenantToken) (uint64, *cluste
 	if tok.GetReplaces() != "" {
 		detail += ", replaces " + tok.GetReplaces()
 	}
-	e.setEvent("tenant token created", t.GetId(), detail)
+	e.setEvent("tenant token created", t.GetId(), detail+bindingText(tok))
 	return e.rev, nil
 }
 

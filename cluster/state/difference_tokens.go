@@ -30,7 +30,7 @@ func TokensAfterRestore(live, file *State, id string, o RestoreOptions) (tokens,
 	for _, t := range saved {
 		switch {
 		case slices.ContainsFunc(tokens, hasID(t.GetId())), TokenExpired(t, o.NowMs):
-		case len(tokens) >= maxTenantTokens:
+		case len(tokens) >= live.maxTenantTokens():
 			omitted = append(omitted, t)
 		default:
 			tokens = append(tokens, t)
@@ -55,7 +55,7 @@ func (d *Difference) tenantTokens(live, file *State, id string) []*clusterpb.Ten
 		d.warnf("token %s of tenant %s is not in the snapshot and is revoked, so any client that still uses it gets 401; --keep-tokens prevents that", TokenText(t), id)
 	}
 	for _, t := range omitted {
-		d.warnf("token %s of tenant %s is not restored, because the tenant has %d tokens", TokenText(t), id, maxTenantTokens)
+		d.warnf("token %s of tenant %s is not restored, because the tenant has %d tokens", TokenText(t), id, live.maxTenantTokens())
 	}
 	if d.options.KeepTokens && recreates(live, file, id) {
 		d.narrowedTokens(live, file, id)

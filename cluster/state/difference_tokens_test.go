@@ -65,7 +65,7 @@ func TestARestoreOmitsExpiredTokensAndTokensWithoutRoom(t *testing.T) {
 	for id := range strings.FieldsSeq("expired first second") {
 		h.do(&clusterpb.RevokeTenantToken{Tenant: "a", Id: id})
 	}
-	for i := range maxTenantTokens - 1 {
+	for i := range h.state.maxTenantTokens() - 1 {
 		h.createToken("a", fmt.Sprint("newer", i), 0)
 	}
 	d := Compare(h.state, file, RestoreOptions{NowMs: h.now + 2*hour})
@@ -73,7 +73,7 @@ func TestARestoreOmitsExpiredTokensAndTokensWithoutRoom(t *testing.T) {
 	require.Len(t, d.Warnings, 2)
 	require.Contains(t, d.Warnings[0], "token first of tenant a becomes valid again")
 	require.Contains(t, d.Warnings[1], "token second of tenant a is not restored")
-	require.Len(t, h.state.Tenant("a").GetTokens(), maxTenantTokens)
+	require.Len(t, h.state.Tenant("a").GetTokens(), h.state.maxTenantTokens())
 }
 
 func TestARestoreWarnsIfAKeptTokenDoesNotCoverARecreatedTenant(t *testing.T) {

@@ -123,7 +123,7 @@ func TestTenantTokens(t *testing.T) {
 	h.refused(clusterpb.Refusal_EXISTS, "id", create("b", "t2")) // the tombstone still holds the token's hash
 	h.do(&clusterpb.Expire{TombstonesBeforeMs: h.now})
 	h.do(create("b", "t2"))
-	for i := range maxTenantTokens - 1 {
+	for i := range h.state.maxTenantTokens() - 1 {
 		h.do(create("b", fmt.Sprintf("more-%d", i)))
 	}
 	h.refused(clusterpb.Refusal_LIMIT, "tenant", create("b", "one-more"))
