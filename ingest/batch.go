@@ -17,6 +17,7 @@ import (
 	"github.com/muster-metrics/muster/ingest/ha"
 	"github.com/muster-metrics/muster/ingest/pool"
 	"github.com/muster-metrics/muster/ingest/quorum"
+	"github.com/muster-metrics/muster/ingest/relabel"
 	"github.com/muster-metrics/muster/ingest/view"
 	"github.com/muster-metrics/muster/ingest/wire"
 	"github.com/muster-metrics/muster/proto/splitmeta"
@@ -32,6 +33,8 @@ type batch struct {
 	// extra holds the labels of extra_label, which are set in that step. added is relabel.Options.Added.
 	extra labels.Labels
 	added func(sample int) []string
+	// bound holds the labels of the request's token, which are also in extra.
+	bound labels.Labels
 	// isRenamed is true if the request's series may be active without those labels. The batches of its tenants then
 	// have former series.
 	isRenamed bool
@@ -141,7 +144,8 @@ func (i *Ingester) decodeBatch(r *http.Request, tenant string, v *view.View, t v
 	if b.wire.Arrival != 0 {
 		i.arrivals.use(b.wire.Arrival)
 	}
-	b.isRenamed = m.text == nil && (b.added != nil || !b.extra.IsEmpty()) && v.Renames(i.cfg.Now())
+	// A bound token must not end the series that have the sender's own labels.
+	b.isRenamed = m.text == nil && b.bound.IsEmpty() && (b.added != nil || !b.extra.IsEmpty()) && v.Renames(i.cfg.Now())
 	return b, nil
 }
 
@@ -161,7 +165,10 @@ func (i *Ingester) layOut(ctx context.Context, tenant string, by routingView, m 
 	defer core.Release()
 	v, t, f := by.view, by.tenant, m.protocol
 	b := newBatch(f.frames(size), memory)
-	b.extra = m.extra
+	if v.BoundLabels != nil {
+		b.bound = v.BoundLabels(ctx)
+	}
+	b.extra = relabel.Override(m.extra, b.bound)
 	lim := i.limits(v, tenant, t)
 	// Limit the size of the encoded series. A remote write 1.0 request stays far below this limit if its
 	// samples have timestamps and values.
@@ -169,7 +176,7 @@ func (i *Ingester) layOut(ctx context.Context, tenant string, by routingView, m 
 	if f != remoteWrite1 {
 		lim.Grow = func(n int) (int, error) { return n, i.growBatch(b, n) }
 	}
-	lim.SplitValue = m.extra.Get(v.SplitLabel)
+	lim.SplitValue = b.extra.Get(v.SplitLabel)
 	if f == remoteWrite1 && v.SharedSender != nil && lim.SplitValue == "" {
 		if token, shared := v.SharedSender(ctx, tenant); shared {
 			b.sender = splitmeta.Sender{Tenant: tenant, Token: token}
@@ -183,7 +190,7 @@ func (i *Ingester) layOut(ctx context.Context, tenant string, by routingView, m 
 		}
 		return b.metadata.claim(m)
 	}
-	if b.relabel = v.Relabels(t) || !m.extra.IsEmpty() || f == otlpMetrics && v.Renames(i.cfg.Now()); b.relabel {
+	if b.relabel = v.Relabels(t) || !b.extra.IsEmpty() || f == otlpMetrics && v.Renames(i.cfg.Now()); b.relabel {
 		oldest, newest := lim.MinTime, lim.MaxTime
 		lim = lim.WithoutSeriesLimits()
 		if f == otlpMetrics {

@@ -35,7 +35,7 @@ type tenantPart struct {
 // The home argument is the tenant that sent the request, and the routingView holds that tenant's
 // settings.
 func (i *Ingester) writeRelabeled(ctx context.Context, home string, by routingView, b *batch, repeat bool) (*account.Result, error) {
-	split, err := relabel.New(b.wire, home, relabel.Options{SplitLabel: by.view.SplitLabel, KeepsLabel: by.view.KeepsSplitLabel, Extra: b.extra, Added: b.added})
+	split, err := relabel.New(b.wire, home, relabel.Options{SplitLabel: by.view.SplitLabel, KeepsLabel: by.view.KeepsSplitLabel, Extra: b.extra, Bound: b.bound, Added: b.added})
 	if err != nil {
 		return nil, err
 	}

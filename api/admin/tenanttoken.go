@@ -73,6 +73,7 @@ func (a *tenantAPI) tenantTokens(r *http.Request, st *state.State) (object, erro
 			Expired:     state.TokenExpired(token, now),
 			ExpiresSoon: a.cfg.TokenUses.ExpiresInUse(owners[i], token),
 			ReplacedBy:  state.ReplacementOf(owners[i], token).GetId(),
+			Binding:     bindingOf(token),
 			LastUse:     lastUseOf(a.cfg.TokenUses.Of(token)),
 		})
 	}
@@ -87,9 +88,13 @@ type tenantTokenRequest struct {
 	Also    []string  `json:"also"`
 	// Replaces is the ID or the name of the token from which the omitted fields are copied.
 	Replaces string `json:"replaces"`
+	// Labels and Match are nil if they are omitted.
+	Labels map[string]string `json:"labels"`
+	Match  *string           `json:"match"`
 }
 
-// NewTenantToken is the response to the creation of a tenant token. A dry run has only the Outcome, Replaces and Earlier.
+// NewTenantToken is the response to the creation of a tenant token. A dry run has only the Outcome, Replaces, Earlier
+// and the warnings.
 type NewTenantToken struct {
 	ID     string `json:"id,omitempty"`
 	Name   string `json:"name,omitempty"`
@@ -103,6 +108,8 @@ type NewTenantToken struct {
 	Replaces string `json:"replaces,omitempty"`
 	// Earlier has the IDs of the other valid tokens from earlier rotations of the same token, oldest first.
 	Earlier []string `json:"earlier,omitempty"`
+	Binding
+	FieldWarnings
 	Outcome
 }
 
@@ -139,14 +146,16 @@ func (a *tenantAPI) createTenantToken(r *http.Request) (change, error) {
 			st := a.node.State()
 			replaces := state.TenantToken(st.Tenant(id), old.GetId()).GetId()
 			earlier := a.earlierTokens(st.Tenant(id), old, token.ID)
+			warnings := FieldWarnings{bindingWarnings(made)}
 			if out.DryRun {
-				return NewTenantToken{Replaces: replaces, Earlier: earlier, Outcome: out} // a dry run does not store the token, so do not return one
+				return NewTenantToken{Replaces: replaces, Earlier: earlier, FieldWarnings: warnings, Outcome: out} // a dry run does not store the token, so do not return one
 			}
 			// A retried request returns the token from the first attempt, which expires earlier.
 			stored := cmp.Or(state.TenantToken(st.Tenant(id), token.ID), made)
 			return NewTenantToken{
 				ID: token.ID, Name: stored.GetName(), Tenant: id, Access: state.AccessText(stored.GetAccess()), Token: token.Text(),
 				Expires: timeText(stored.GetExpiresMs()), Also: state.AlsoCovered(st, stored), Replaces: replaces, Earlier: earlier, Outcome: out,
+				Binding: bindingOf(stored), FieldWarnings: warnings,
 			}
 		},
 	}, nil
@@ -180,6 +189,9 @@ func (a *tenantAPI) tokenFor(o tenantTokenRequest, old *clusterpb.TenantToken) (
 		if made.Access, ok = state.ParseAccess(*o.Access); !ok {
 			return nil, bad("access", "access %q: want read, write, read-write or rules", shorten(*o.Access))
 		}
+	}
+	if err := o.bind(st, made, old); err != nil {
+		return nil, err
 	}
 	given, err := o.Expires.milliseconds("expires")
 	if err != nil {

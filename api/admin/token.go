@@ -36,6 +36,7 @@ type Token struct {
 	// ExpiresSoon is true if the status warns of the token's expiry.
 	ExpiresSoon bool   `json:"expires_soon,omitempty"`
 	ReplacedBy  string `json:"replaced_by,omitempty"`
+	Binding
 	LastUse
 }
 

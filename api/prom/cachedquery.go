@@ -125,7 +125,7 @@ func (q *query) sourcesKey(tenants []*clusterpb.Tenant) resultcache.Key {
 	sender := q.state.Tenant(q.scope.tenant)
 	return resultcache.Key{
 		Tenant:  tsdb.Key{Tenant: sender.GetId(), Incarnation: sender.GetIncarnation()},
-		Sources: string(sources), Settings: q.state.Settings().GetVersion(),
+		Sources: string(sources) + q.scope.filterKey(), Settings: q.state.Settings().GetVersion(),
 	}
 }
 

@@ -89,6 +89,9 @@ func (q *query) selectorsFor(t *clusterpb.Tenant, selectors [][]*labels.Matcher)
 
 // FetchExemplars requests a tenant's exemplars from the members and merges the responses.
 func (q *query) fetchExemplars(ctx context.Context, t *clusterpb.Tenant, req *peerpb.ExemplarsRequest, into *exemplarMerger) {
+	for _, s := range req.Selectors {
+		s.Matchers = q.scope.filtered(s.Matchers)
+	}
 	label := ""
 	if q.scope.addsTenantLabel() {
 		label = q.state.Settings().GetTenantLabel()

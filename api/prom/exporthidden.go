@@ -3,6 +3,7 @@ package prom
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net/http"
 	"slices"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"github.com/muster-metrics/muster/api/tenancy"
 	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -30,6 +32,10 @@ type hidingDeletion struct {
 func (a *API) exportHidden(ctx context.Context, q *query, r *http.Request) (*response, error) {
 	if !q.scope.selectsOneTenant() {
 		return nil, apiError{http.StatusBadRequest, "bad_data", errOneTenant}
+	}
+	requested, _ := tenancy.ParameterFilter(r.Form, nil) // readFilter has parsed it
+	if !q.scope.operator && slices.ContainsFunc(requested, searchesLabel) {
+		return nil, badParam("extra_filters[]", errors.New("this route accepts a regular expression only for the metric name"))
 	}
 	start, end, err := parseAnyRange(r)
 	if err != nil {
@@ -62,13 +68,15 @@ func (a *API) exportHidden(ctx context.Context, q *query, r *http.Request) (*res
 	return &response{data: found}, nil
 }
 
+// searchesLabel reports whether a tenant could search the labels of a deleted secret with a matcher.
+func searchesLabel(m *labels.Matcher) bool {
+	return m.Name != model.MetricNameLabel && (m.Type == labels.MatchRegexp || m.Type == labels.MatchNotRegexp)
+}
+
 // hides reports whether the records of a deletion hide samples of a selector. If that cannot be read, it returns true.
 func (q *query) hides(ctx context.Context, t *clusterpb.Tenant, records deleted.Set, ms []*labels.Matcher, mint, maxt int64) bool {
 	if len(records) > 0 && !records[0].Expiry && !q.scope.operator {
-		// A tenant must not be able to search the labels of a deleted secret.
-		ms = slices.DeleteFunc(slices.Clone(ms), func(m *labels.Matcher) bool {
-			return m.Name != model.MetricNameLabel && (m.Type == labels.MatchRegexp || m.Type == labels.MatchNotRegexp)
-		})
+		ms = slices.DeleteFunc(slices.Clone(ms), searchesLabel)
 	}
 	return slices.ContainsFunc(records.For(ms), func(r deleted.Record) bool {
 		from := &querier{query: q, mint: max(mint, r.MinTime), maxt: min(maxt, r.MaxTime)}

@@ -27,7 +27,8 @@ const stampRangeParam = "stamp_range"
 //   - the stamps of the members and of the bucket, except for the opening of a TSDB, because replayed samples have
 //     their own stamp and lost samples need no export;
 //   - the selectors and times of the deletions in the range;
-//   - the cluster's ID and version, the version of its settings, and the tenant's incarnation.
+//   - the cluster's ID and version, the version of its settings, and the tenant's incarnation;
+//   - the request's filter, so that an export with a wider token reads the range again.
 //
 // A remote read with stampRangeParam fetches the stamps before the samples, and returns the digest in the header
 // Muster-Stamp. An export stores a digest only if all its reads have returned it, so a deletion that is made and undone
@@ -117,6 +118,9 @@ func (s *rangeStamp) digest() string {
 	st := s.query.state
 	facts := []string{fmt.Sprintln("tenant", s.tenant.GetIncarnation(), s.period.Begin, s.period.End)}
 	facts = append(facts, fmt.Sprintln("cluster", st.Cluster().GetId(), st.Version(), st.Settings().GetVersion()))
+	if filter := s.query.scope.filterKey(); filter != "" {
+		facts = append(facts, fmt.Sprintln("filter", filter))
+	}
 	bucket := s.reads[0].bucket
 	for _, one := range s.stamps {
 		// The border advances all the time, but the members have the rest of a block that is read only up to it.

@@ -21,7 +21,7 @@ const federatePath = "/federate"
 // federatedCost is the memory in bytes of one sample in a growing list.
 const federatedCost = 3 * int64(unsafe.Sizeof(promql.Sample{}))
 
-var federateEndpoint = endpoint{name: "federate", handler: (*API).federate, neverPartial: true}
+var federateEndpoint = endpoint{name: "federate", handler: (*API).federate, neverPartial: true, filters: true}
 
 // federate returns the newest sample within the lookback of each series that matches a selector.
 func (a *API) federate(ctx context.Context, q *query, r *http.Request) (*response, error) {

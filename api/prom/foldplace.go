@@ -88,7 +88,7 @@ func (s *foldedSelect) openShare(ctx context.Context, req *peerpb.SelectRequest,
 	})
 	s.closeLater(own.close)
 	defer s.mayFail()()
-	if own.Share, err = reader.NewShare(ctx, data, req, slices.Clone(ms), own.memory); err != nil {
+	if own.Share, err = reader.NewShare(ctx, data, req, slices.Concat(ms, s.scope.filter), own.memory); err != nil {
 		own.close()
 		return nil, fmt.Errorf("%w: %w", errLookup, err)
 	}

@@ -39,7 +39,7 @@ func readForm(w http.ResponseWriter, r *http.Request, account *budget.Account) e
 		return apiError{http.StatusUnsupportedMediaType, "bad_data", errors.New("the body contains files: send the parameters as fields")}
 	}
 	for param, values := range r.Form {
-		if err := refuseFilter(r.URL.Path, param, cmp.Or(values...)); err != nil {
+		if err := refuseUnapplied(r.URL.Path, param, cmp.Or(values...)); err != nil {
 			return err
 		}
 	}

@@ -67,12 +67,13 @@ func (q *query) readMetadata(ctx context.Context, family string) (families, erro
 		}
 		maps.Copy(split.stored, more)
 	}
-	if split.needsNames() || q.scope.grant != nil {
+	onlyRecent := q.scope.grant != nil || len(q.scope.filter) > 0
+	if split.needsNames() || onlyRecent {
 		if split.names, err = q.recentNames(ctx); err != nil {
 			return nil, err
 		}
 	}
-	found := split.visible(q.scope.grant != nil)
+	found := split.visible(onlyRecent)
 	maps.DeleteFunc(found, func(name string, _ []metadataObject) bool { return family != "" && name != family })
 	return found, nil
 }

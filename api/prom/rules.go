@@ -22,6 +22,9 @@ func (a *API) ruleGroups(ctx context.Context, q *query, r *http.Request) (*respo
 	if err != nil {
 		return nil, err
 	}
+	if len(q.scope.filter) > 0 { // Grafana would show an error for a refusal
+		return &response{data: rules.Listing{Groups: []*rules.Group{}}, warnings: []string{filteredRulesWarning}}, nil
+	}
 	found, err := a.listRules(ctx, q, filter)
 	if err != nil {
 		return nil, err

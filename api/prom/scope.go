@@ -15,6 +15,8 @@ type scope struct {
 	all      bool           // whether the query covers all tenants
 	grant    *tenancy.Grant // nil unless the request's token covers several tenants
 	operator bool           // whether the request comes from an operator instead of the tenant
+	// filter restricts the series of each tenant. It may be empty.
+	filter tenancy.Filter
 	// membersOnly keeps the query from reading the bucket.
 	membersOnly bool
 	// forRule is true if the caller has passed its own concurrency limit and obtained a read point.

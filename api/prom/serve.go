@@ -68,8 +68,11 @@ func (a *API) respond(w http.ResponseWriter, r *http.Request, s scope, e endpoin
 	if err := readForm(w, r, form); err != nil {
 		return a.refuse(r, s, e, err)
 	}
+	var err error
+	if s.filter, err = a.readFilter(r, s, e, form); err != nil { // decode replaces the form
+		return a.refuse(r, s, e, err)
+	}
 	if e.decode != nil {
-		var err error
 		if e.handler, err = e.decode(r, form); err != nil {
 			return a.refuse(r, s, e, err)
 		}

@@ -48,7 +48,9 @@ func (q *query) wroteAs(ctx context.Context, t *clusterpb.Tenant, original, name
 			return found
 		}
 	}
-	q.bucket.note(map[cause.Code]string{cause.AmbiguousLabel: fmt.Sprintf("samples may be missing or count twice: tenant %s writes both %s=%q and %s=%q, and the bucket returns both as %[4]s", t.GetId(), original, value, name, value)}, nil)
+	// The warning omits the value, because the series may not match the request's filter.
+	text := fmt.Sprintf("samples may be missing or count twice: tenant %s writes both %s and %s with the same value, and the bucket returns both as %[3]s", t.GetId(), original, name)
+	q.bucket.note(map[cause.Code]string{cause.AmbiguousLabel: text}, nil)
 	return true
 }
 

@@ -2,6 +2,7 @@ package tenancy
 
 import (
 	"cmp"
+	"crypto/subtle"
 	"crypto/x509"
 	"net/http"
 	"slices"
@@ -48,7 +49,7 @@ func (t *Authenticator) byToken(st *state.State, r *http.Request, now time.Time,
 	tenant := st.TenantByToken(hash)
 	var known *clusterpb.TenantToken
 	for _, token := range tenant.GetTokens() {
-		if pki.Matches(token.GetHash(), text) {
+		if subtle.ConstantTimeCompare(token.GetHash(), hash) == 1 {
 			known = token // keep looping after a match, so that timing does not reveal which token matched
 		}
 	}

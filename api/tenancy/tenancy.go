@@ -101,16 +101,16 @@ func (t *Authenticator) Write(next func(w http.ResponseWriter, r *http.Request, 
 	return t.guard(route{kind: "write", writes: true, writeRefusal: writeText}, next)
 }
 
-// Query authenticates read requests, and refuses write-only tokens. Suspended tenants may read, and
-// unknown tenants have no data. Errors use the format of the Prometheus query API.
+// Query authenticates read requests, and refuses write-only tokens and tokens that are bound to labels. Suspended
+// tenants may read, and unknown tenants have no data. Errors use the format of the Prometheus query API.
 func (t *Authenticator) Query(next func(w http.ResponseWriter, r *http.Request, tenant string)) http.Handler {
 	return t.guard(route{kind: "query", writeRefusal: writeJSON}, next)
 }
 
-// ReadOnly is like Query, for handlers that change nothing even with POST. It admits the requests of foreign web pages,
-// from which browsers hide the response unless CORS allows it.
-func (t *Authenticator) ReadOnly(next func(w http.ResponseWriter, r *http.Request, tenant string)) http.Handler {
-	return t.guard(route{kind: "query", readOnly: true, writeRefusal: writeJSON}, next)
+// FilteredQuery is like Query, for handlers that apply RequestFilter and change nothing even with POST. It admits bound
+// tokens, and the requests of foreign web pages, from which browsers hide the response unless CORS allows it.
+func (t *Authenticator) FilteredQuery(next func(w http.ResponseWriter, r *http.Request, tenant string)) http.Handler {
+	return t.guard(route{kind: "query", readOnly: true, filters: true, writeRefusal: writeJSON}, next)
 }
 
 // WriteOTLP is like Write, but returns errors in the format that OTLP specifies, because collectors
@@ -123,6 +123,7 @@ func (t *Authenticator) WriteOTLP(next func(w http.ResponseWriter, r *http.Reque
 type route struct {
 	kind             string // the label of the metrics
 	writes, readOnly bool
+	filters          bool // whether the handler applies the filter of a bound token
 	writeRefusal     func(http.ResponseWriter, *http.Request, *refusal)
 }
 
@@ -130,6 +131,9 @@ func (t *Authenticator) guard(route route, next Handler) http.Handler {
 	write := route.writes
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		who, refused := t.authorize(r, route)
+		if refused == nil && !write && !route.filters && state.IsBound(who.token) {
+			refused = refuse(http.StatusForbidden, "the tenant token %s is bound to labels, and this route covers the whole tenant: use a token without --match and --label", who.token.GetId())
+		}
 		if refused != nil {
 			t.refusals.WithLabelValues(route.kind, strconv.Itoa(refused.code)).Inc()
 			t.noteRefusal(refused, write)

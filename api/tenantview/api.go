@@ -5,9 +5,11 @@
 package tenantview
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
+	"net/url"
 	"time"
 
 	"github.com/muster-metrics/muster/api/admin"
@@ -37,7 +39,6 @@ type API struct {
 // Routes returns the handlers by http.ServeMux pattern. They must run behind tenancy.Authenticator.Query.
 func (a API) Routes() map[string]tenancy.Handler {
 	return map[string]tenancy.Handler{
-		"GET /api/v1/tenant":             a.serveIdentity,
 		"GET /api/v1/tenant/usage":       a.admitted(a.usageOf),
 		"GET /api/v1/tenant/metrics":     a.admitted(a.metricsOf),
 		"GET /api/v1/tenant/refusals":    a.admitted(a.refusalsOf),
@@ -56,14 +57,23 @@ type identity struct {
 	CreatedMS int64 `json:"created_ms,omitempty"`
 	// Tenants has the sorted IDs that the credential covers. It is omitted for a credential of one tenant.
 	Tenants []string `json:"tenants,omitempty"`
+	// Match is the request's whole filter, and Labels has the labels of its token. With a filter, Limits is omitted.
+	admin.Binding
 	// Disruption is omitted while all nodes work.
 	Disruption *clusterstatus.Disruption `json:"disruption,omitempty"`
 	// Warnings names the selected tenants whose state, limits and disruption the response leaves out.
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-// serveIdentity asks no other node, so a tenant can sign in while its queries are queued.
-func (a API) serveIdentity(w http.ResponseWriter, r *http.Request, tenant string) {
+// ServeIdentity describes the caller. It asks no other node, so a tenant can sign in while its queries are queued. It
+// may run behind tenancy.Authenticator.FilteredQuery.
+func (a API) ServeIdentity(w http.ResponseWriter, r *http.Request, tenant string) {
+	params, malformed := url.ParseQuery(r.URL.RawQuery)
+	filter, err := tenancy.RequestFilter(r.Context(), params, nil)
+	if err := cmp.Or(malformed, err); err != nil {
+		send(w, http.StatusBadRequest, map[string]string{"status": "error", "errorType": "bad_data", "error": err.Error()})
+		return
+	}
 	st := a.State()
 	out := identity{ID: tenant, State: "unknown", Authenticated: tenancy.Authenticated(r.Context())}
 	if g := tenancy.GrantOf(r.Context()); g != nil {
@@ -75,6 +85,10 @@ func (a API) serveIdentity(w http.ResponseWriter, r *http.Request, tenant string
 		out.CreatedMS = t.GetCreatedMs()
 		out.Limits = admin.EffectiveLimits(st, t)
 		out.Disruption = a.Disruption(st, t)
+	}
+	if len(filter) > 0 {
+		out.Binding = admin.Binding{Labels: state.TokenLabels(tenancy.Token(r.Context())), Match: filter.String()}
+		out.Limits = nil
 	}
 	send(w, http.StatusOK, out)
 }

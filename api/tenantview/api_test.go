@@ -68,12 +68,11 @@ func TestReportsAreAdmittedLikeQueries(t *testing.T) {
 	for pattern, serve := range a.Routes() {
 		w := httptest.NewRecorder()
 		serve(w, httptest.NewRequest(http.MethodGet, "/", nil), "a")
-		want := http.StatusServiceUnavailable
-		if pattern == "GET /api/v1/tenant" {
-			want = http.StatusOK
-		}
-		require.Equal(t, want, w.Code, pattern)
+		require.Equal(t, http.StatusServiceUnavailable, w.Code, pattern)
 	}
+	w := httptest.NewRecorder()
+	a.ServeIdentity(w, httptest.NewRequest(http.MethodGet, "/", nil), "a")
+	require.Equal(t, http.StatusOK, w.Code)
 }
 
 func TestATenantSeesThatItsRulesWaitForSamples(t *testing.T) {

@@ -65,6 +65,8 @@ type Options struct {
 	KeepsLabel bool
 	// Extra replaces the labels of the same names in every series, before the split.
 	Extra labels.Labels
+	// Bound replaces the labels of the same names after the rules, which may derive them from labels of the sender.
+	Bound labels.Labels
 	// Added returns the names that the former labels of a sample's series lack, like the values in Extra. It may be nil.
 	Added func(sample int) []string
 }
@@ -75,6 +77,26 @@ func (o Options) removed() string {
 		return ""
 	}
 	return o.SplitLabel
+}
+
+// rebind returns the labels of a relabelled series with the bound labels.
+func (o Options) rebind(ls labels.Labels) labels.Labels {
+	isBound := true
+	o.Bound.Range(func(l labels.Label) { isBound = isBound && ls.Get(l.Name) == l.Value })
+	if isBound {
+		return ls
+	}
+	return Override(ls, o.Bound)
+}
+
+// Override returns the union of two label sets, with the second set's values for common names.
+func Override(ls, with labels.Labels) labels.Labels {
+	if with.IsEmpty() {
+		return ls
+	}
+	build := labels.NewBuilder(ls)
+	with.Range(func(l labels.Label) { build.Set(l.Name, l.Value) })
+	return build.Labels()
 }
 
 // New splits the series of a batch by tenant. Series without the split label belong to the tenant that sent the
@@ -167,7 +189,7 @@ func (s *Split) Apply(of func(part int) (wire.Limits, []*relabel.Config)) {
 			continue
 		}
 		first := p.Batch.Items()
-		p.Err = copies[k].Copy(s.batch, series, ls)
+		p.Err = copies[k].Copy(s.batch, series, s.options.rebind(ls))
 		p.items = p.Batch.Items()
 		s.places[n] = place{first: uint32(first), samples: uint32(p.items - first)}
 		if p.Err == nil && markers[k] != nil && p.items > first {

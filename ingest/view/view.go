@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/relabel"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -58,6 +59,8 @@ type View struct {
 	// SharedSender reports whether SplitLabel may send the series of a request to other tenants, and returns the ID of
 	// the request's token, if any. If it is nil, metadata is not assigned to the tenants of shared senders.
 	SharedSender func(ctx context.Context, from string) (token string, shared bool)
+	// BoundLabels returns the labels that the token of a request sets on each series. It may be nil.
+	BoundLabels func(ctx context.Context) labels.Labels
 	// Tenant looks up a tenant by ID. It is called for each request and each share.
 	Tenant func(id string) (Tenant, bool)
 	// Ring returns the ring with the given ID, or nil if it does not exist.

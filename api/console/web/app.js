@@ -39,6 +39,9 @@ const views = !forTenant ? operatorViews : [
   ['Tenant'], ['', 'Usage and limits', 'overview', later('tenant', 'OwnTenant')], ...['cardinality', 'metrics', 'rules', 'Queries', 'query', 'queries'].map(shared),
 ]
 
+/** The views of a tenant whose requests are restricted by labels. The other views describe the whole tenant. */
+const filteredViews = ['Queries', 'query'].map(shared)
+
 /** Hues that identify clusters. Red, amber and green are reserved for health. */
 const hues = [255, 290, 325, 200, 50, 175]
 
@@ -58,12 +61,13 @@ function withTenant(route, me) {
 }
 
 function Frame({ me, onSwitch }) {
-  const asked = useRoute(), route = withTenant(asked, me), [open, setOpen] = useState(false)
+  const typed = useRoute(), offered = me.match ? filteredViews : views
+  const asked = me.match ? { ...typed, path: ['query'] } : typed, route = withTenant(asked, me), [open, setOpen] = useState(false)
   const chosen = covered.find((id) => id === route.query.tenant), status = useStatus(chosen)
   const queries = useLive(!forTenant && '/queries', 10000)
   const name = chosen ?? me.id ?? status.data?.cluster ?? me.cluster
   const here = route.path[0] || ''
-  const current = views.find((v) => v.length > 1 && v[0] === here) || views[1]
+  const current = offered.find((v) => v.length > 1 && v[0] === here) || offered[1]
   const first = useRef(true)
   useEffect(() => {
     setOpen(false)
@@ -98,7 +102,7 @@ function Frame({ me, onSwitch }) {
         ${hasToken() && html`<button class="plain" title="sign out" aria-label="sign out" data-test="sign-out" onClick=${() => { signOut(); location.reload() }}><${Icon} name="leave" /></button>`}
       </header>
       <nav class="side" aria-label="views">
-        ${views.map(([path, title, icon]) => (title === undefined ? html`<h2>${path}</h2>` : html`
+        ${offered.map(([path, title, icon]) => (title === undefined ? html`<h2>${path}</h2>` : html`
           <a href=${to(path, { tenant: forTenant && asked.query.tenant })} aria-current=${path === current[0] ? 'page' : undefined}><${Icon} name=${icon} />${title}
             ${counts[path] > 0 && html`<span class="tag own count num">${counts[path]}</span>`}</a>`))}
         <h2>Help</h2><a href="docs/" target="_blank"><${Icon} name="info" />Manual</a>
@@ -163,8 +167,9 @@ function App() {
   const [me, setMe] = useState(), tenant = useRef()
   const ask = () => identify().then(
     (who) => {
-      tenant.current ??= who.id
-      if (tenant.current !== who.id) return location.reload() // discards the former tenant's responses
+      const visible = `${who.id} ${who.match}`
+      tenant.current ??= visible
+      if (tenant.current !== visible) return location.reload() // discards the former tenant's responses
       setCovered(who.tenants)
       share(Boolean(hasToken() || who.authenticated || namedTenant), who.id) // another tab's token takes precedence over the default tenant
       setMe({ ...who, can: (role) => roles.indexOf(who.role) >= roles.indexOf(role) })

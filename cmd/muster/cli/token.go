@@ -75,7 +75,7 @@ func (s stdio) createdToken(t admin.NewTenantToken) {
 		s.changed("created a token", t.Outcome)
 		return
 	}
-	s.notef("token %s%s, shown only once", t.ID, nameSuffix(t.Name)+accessSuffix(t.Access)+alsoSuffix(t.Also))
+	s.notef("token %s%s, shown only once", t.ID, nameSuffix(t.Name)+accessSuffix(t.Access)+alsoSuffix(t.Also)+bindingSuffix(t.Binding))
 	if t.Expires != "" {
 		s.notef(", valid until %s", t.Expires)
 	}

@@ -17,6 +17,11 @@ func (r *router) Handle(pattern string, h http.Handler) {
 	r.HandleWrite(pattern, prom.RefuseFilters(h))
 }
 
+// HandleFiltered registers a handler that applies label filters, or returns nothing about series.
+func (r *router) HandleFiltered(pattern string, h http.Handler) {
+	r.HandleWrite(pattern, prom.AllowFilters(h))
+}
+
 // HandleWrite registers a handler for senders, which get no data that a filter could restrict.
 func (r *router) HandleWrite(pattern string, h http.Handler) {
 	r.patterns = append(r.patterns, pattern)

@@ -45,9 +45,9 @@ func (n *Node) writeRoutes(senders *reports.Senders) http.Handler {
 	for _, path := range []string{"/api/v1/otlp/v1/metrics", "/api/v1/otlp"} {
 		mux.HandleWrite("POST "+path, export)
 	}
-	ask := n.tenancy.CORS(n.cfg.CORSOrigins, n.Ready.closeIfReadsRefused(compressed(n.tenancy.ReadOnly(n.prom.ServeTenant))))
+	ask := n.tenancy.CORS(n.cfg.CORSOrigins, n.Ready.closeIfReadsRefused(compressed(n.tenancy.FilteredQuery(n.prom.ServeTenant))))
 	for _, path := range prom.Paths() {
-		mux.Handle(path, ask)
+		mux.HandleFiltered(path, ask)
 	}
 	status := n.tenancy.CORS(n.cfg.CORSOrigins, compressed(n.tenancy.Query(func(w http.ResponseWriter, r *http.Request, tenant string) {
 		n.prom.Admit(w, r, tenant, func(w http.ResponseWriter, r *http.Request) { n.usage.ServeTenant(w, r, tenant) })
@@ -74,6 +74,7 @@ func (n *Node) writeRoutes(senders *reports.Senders) http.Handler {
 			return clusterstatus.DisruptionOf(n.Cluster, st, t, n.Cluster.ReportedHealth())
 		},
 	}
+	mux.HandleFiltered("GET /api/v1/tenant", compressed(n.tenancy.FilteredQuery(view.ServeIdentity)))
 	for pattern, serve := range view.Routes() {
 		mux.Handle(pattern, compressed(n.tenancy.Query(serve)))
 	}
@@ -81,9 +82,9 @@ func (n *Node) writeRoutes(senders *reports.Senders) http.Handler {
 	mux.HandleFunc("/api/v1/tenants/{id}/admin/tsdb/delete_series", admin.RefuseTenantDeletion)
 	// HAProxy checks with OPTIONS. POST is left out, so that a misdirected sender gets no 2xx.
 	for _, method := range []string{http.MethodGet, http.MethodOptions} {
-		mux.HandleFunc(method+" /-/healthy", serveHealthy)
-		mux.HandleFunc(method+" /-/ready", n.Ready.serveTenants)
-		mux.HandleFunc(method+" /ready", n.Ready.serveTenants) // Mimir's path, which Pyrra requests when it starts
+		mux.HandleFiltered(method+" /-/healthy", http.HandlerFunc(serveHealthy))
+		mux.HandleFiltered(method+" /-/ready", http.HandlerFunc(n.Ready.serveTenants))
+		mux.HandleFiltered(method+" /ready", http.HandlerFunc(n.Ready.serveTenants)) // Mimir's path, which Pyrra requests when it starts
 	}
 	// The console has no pattern, so that a sender that posts to / is told the right path.
 	return toleratePathSlashes(&mux.ServeMux, console.ForTenants(ingest.UnknownPaths(n.ingest, n.tenancy.TenantOf)))
@@ -183,7 +184,7 @@ func (n *Node) operatorRoutes(senders *reports.Senders) http.Handler {
 	mux.Handle("GET /console/", console.Handler())
 	ask := compressed(http.HandlerFunc(n.prom.ServeOperator))
 	for _, path := range prom.Paths() {
-		mux.Handle(path, ask)
+		mux.HandleFiltered(path, ask)
 	}
 	mux.Handle("GET "+usage.StatusPath, compressed(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		n.prom.Admit(w, r, "", n.usage.ServeOperator)

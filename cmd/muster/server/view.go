@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/muster-metrics/muster/api/tenancy"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/ingest/view"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -51,6 +52,7 @@ func (v *viewBuilder) build(st *state.State) *view.View {
 		SplitLabel:       st.Settings().GetSplitTenantLabel(),
 		KeepsSplitLabel:  st.Settings().GetKeepSplitLabel(),
 		Admit:            v.admit,
+		BoundLabels:      tenancy.BoundLabels,
 		Tenant: func(id string) (view.Tenant, bool) {
 			if t := st.Tenant(id); t != nil {
 				return tenantOf(st, &v.rules, t), true

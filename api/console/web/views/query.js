@@ -31,7 +31,7 @@ export function Query({ route, me }) {
   const range = isSeconds(route.query.range) ? +route.query.range : 3600
   const end = isSeconds(Math.abs(route.query.end)) ? route.query.end : ''
   const stacked = route.query.stacked === '1'
-  const historyKey = 'muster-queries' + prefix + (forTenant ? `/${me.id}/${me.created_ms}` : '')
+  const historyKey = 'muster-queries' + prefix + (forTenant ? `/${me.id}/${me.created_ms}${me.match ?? ''}` : '')
   const whose = tenant === allCovered ? 'all tenants that your token covers' : tenant || me.id
   const exprs = expressionsOf(route.query)
   const editors = useMemo(() => exprKeys.map(() => ({})), []), focused = useRef(0)
@@ -53,7 +53,7 @@ export function Query({ route, me }) {
   const insert = (name) => insertText(editors[Math.min(focused.current, exprs.length - 1)], selectorOf(name))
 
   return html`
-    <${Head} title="Query" about=${forTenant ? `PromQL over the series of ${whose}.` : 'PromQL over one tenant or all.'}><${TenantChoice} value=${tenant} all together onChange=${(t) => change({ tenant: t })} /><//>
+    <${Head} title="Query" about=${forTenant ? `PromQL over the series of ${whose}${me.match ? ' that match ' + me.match : ''}.` : 'PromQL over one tenant or all.'}><${TenantChoice} value=${tenant} all together onChange=${(t) => change({ tenant: t })} /><//>
     <section class=${'stack query-controls' + (unfolded ? ' unfolded' : '')}>
       <div class="row">
         <${Switch} label="result format" value=${show} options=${[['graph', 'Graph'], ['table', 'Table']]} onChange=${(v) => change({ show: v })} />

@@ -222,6 +222,8 @@ function Token({ of: t, id }) {
     accessTexts[t.access] ?? 'reads and writes',
     t.tenant && t.tenant !== id && 'belongs to ' + t.tenant,
     t.also && 'also for ' + (t.also.length > 3 ? plural(t.also.length, 'tenant') : t.also.join(', ')),
+    ...Object.entries(t.labels ?? {}).map(([name, value]) => `label ${name}=${value}`),
+    t.match && 'match ' + t.match,
     t.created && 'created ' + ago(t.created) + (t.created_by ? ' by ' + t.created_by : ''),
     t.expired ? 'expired' : t.expires ? 'expires ' + t.expires.slice(0, 10) : 'never expires',
     t.replaced_by && 'replaced by ' + t.replaced_by,
