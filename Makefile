@@ -209,6 +209,9 @@ ifneq ($(filter rules small-queries,$(ONLY)),)
 	@scripts/programs.sh $(BUILD) prometheus
 	PATH="$(CURDIR)/$(BUILD)/bin:$$PATH" $(BUILD)/bench --$(ONLY) --nodes 3 --times 10 $(if $(BASELINE),--baseline $(BASELINE)) $(BENCH_FLAGS)
 endif
+ifeq ($(filter-out filters,$(ONLY)),)
+	$(BUILD)/bench --filters --nodes 3 --times 10 $(BENCH_FLAGS)
+endif
 ifeq ($(filter-out reads,$(ONLY)),)
 	$(BUILD)/bench --reads --nodes 1,3,5 $(BENCH_FLAGS)
 endif

@@ -81,6 +81,7 @@ type options struct {
 	reads           bool
 	dashboard       bool
 	smallQueries    bool
+	filters         bool
 	rules           bool
 	scraped         time.Duration
 	profiles        string
@@ -133,6 +134,7 @@ func main() {
 	flag.BoolVar(&o.reads, "reads", false, "measure queries instead of writes")
 	flag.BoolVar(&o.dashboard, "dashboard", false, "measure a dashboard while the series are written")
 	flag.BoolVar(&o.smallQueries, "small-queries", false, "compare the panels of one host and a lone query with Prometheus, by alternating bursts")
+	flag.BoolVar(&o.filters, "filters", false, "check the cost of label filters on reads, on the first cluster size; needs Linux")
 	flag.BoolVar(&o.rules, "rules", false, "compare 1,000 rules with Prometheus, and measure 10,000 rules in 100 tenants")
 	flag.DurationVar(&o.scraped, "scraped", 0, "measure for this long while one Prometheus sends node exporter metrics to all clusters at once")
 	flag.StringVar(&o.profiles, "profiles", "", "with --rules, --small-queries, --aged or --heavy, a directory for the nodes' CPU profiles, which are taken after each measurement")
@@ -231,6 +233,9 @@ func run(ctx context.Context, o options) (err error) {
 	}
 	if o.smallQueries {
 		return besidePrometheus(ctx, o, measureSmallQueries)
+	}
+	if o.filters {
+		return measureFilters(ctx, o)
 	}
 	if o.reads {
 		fmt.Printf("reads: %d series, %d labels, %d samples each, %d times, replication factor %d\n\n", o.series, o.labels, readRounds, o.times, o.factor)
