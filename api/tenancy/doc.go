@@ -17,6 +17,8 @@
 //
 // A token may cover several tenants (grant.go). A tenant header then selects among them.
 //
+// A token may be bound to labels (filter.go). Only FilteredQuery admits its reads.
+//
 // A token may be read-only or write-only. Handlers that store samples are wrapped by Write or
 // WriteOTLP and all others by Query, which refuse a token without that access.
 //

@@ -234,7 +234,8 @@ func TestABindingSurvivesARecovery(t *testing.T) {
 		c := b.tenantCaller(b.newTenantToken("a", "--access", "read", "--match", acmeSelector, "--label", "host=web-7"))
 		b.stop(1)
 		b.stop(2)
-		b.recoverOnOneOf([]int{0})
+		time.Sleep(time.Minute)
+		b.cli(0, "cluster", "recover", "--as-sole-voter", "--confirm", "test")
 		token := b.nodes[0].node.Cluster.State().Tenant("a").GetTokens()[0]
 		require.Equal(t, acmeSelector, token.GetMatch())
 		require.Len(t, token.GetLabels(), 1)
