@@ -315,7 +315,7 @@ func TestALabelValueThatIsWrittenUnderBothNamesIsNotCountedTwiceSilently(t *test
 		b.write(key, labels.FromStrings("__name__", "m", "exported_tenant_id", "x"), sample{ms(time.Minute), 1})
 		got := b.members[0].query("a", countAll)
 		require.False(t, got.complete, string(got.Data))
-		require.Contains(t, got.Warnings[0], `both tenant_id="x" and exported_tenant_id="x"`)
+		require.Contains(t, got.Warnings[0], "both tenant_id and exported_tenant_id with the same value")
 	})
 }
 
