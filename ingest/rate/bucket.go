@@ -94,6 +94,13 @@ func (m *rateMeter) add(now time.Time, n float64) {
 	m.minutes.add(now, n)
 }
 
+// subtract removes up to n events from the current second and minute.
+func (m *rateMeter) subtract(now time.Time, n float64) {
+	m.add(now, -n)
+	m.now = max(m.now, 0)
+	m.minutes.this = max(m.minutes.this, 0)
+}
+
 // rate returns the number of events in the last complete second.
 func (m *rateMeter) rate(now time.Time) float64 {
 	m.roll(now)

@@ -31,6 +31,9 @@ type tenantTokens struct {
 	// is below the granted total.
 	used, granted uint64
 	from, until   time.Time
+	// credit is the number of refunded tokens, which requests spend before the lease. A refund never lowers
+	// used, because the leader would take that for a restart and charge all of it again.
+	credit uint64
 	// uses holds the tokens consumed per second in the last three seconds, newest first.
 	// The field named second is the Unix time of the newest entry.
 	uses   [3]uint64
@@ -52,19 +55,24 @@ type tenantTokens struct {
 	unlisted bool
 }
 
-// available returns the number of unused tokens in the current lease.
+// available returns the number of unused tokens in the current lease and the credit.
 func (l *tenantTokens) available(now time.Time) uint64 {
 	if l.used >= l.granted || now.After(l.until) {
-		return 0
+		return l.credit
 	}
-	return l.granted - l.used
+	return l.credit + l.granted - l.used
 }
+
+// beyondCredit returns how many of n tokens the credit does not cover.
+func (l *tenantTokens) beyondCredit(n uint64) uint64 { return n - min(n, l.credit) }
 
 // use consumes n tokens, even if fewer are available.
 func (l *tenantTokens) use(now time.Time, n uint64) {
 	l.roll(now)
-	l.used += n
-	l.uses[0] += n
+	leased := l.beyondCredit(n)
+	l.credit -= n - leased
+	l.used += leased
+	l.uses[0] += leased
 }
 
 func (l *tenantTokens) roll(now time.Time) {

@@ -145,13 +145,33 @@ func (r *Limiter) Charge(ctx context.Context, id string, t view.Tenant, samples 
 		return nil
 	}
 	if r.noLeader(x, now) {
-		x.samples.level -= float64(samples)
+		x.samples.level -= float64(x.beyondCredit(uint64(samples)))
 	}
 	err := r.takeTokens(ctx, x, uint64(samples))
 	if errors.Is(err, errNoTokens) {
 		return x.exceeded(id, x.each()[0], r.part(t.Incarnation, now), x.wait, now)
 	}
 	return err
+}
+
+// Refund returns the tokens that Charge took for samples that a series limit has then refused, so that refused series do not
+// delay the tenant's other samples. Later requests through this node can spend up to one burst of refunded tokens. A restart
+// loses them.
+func (r *Limiter) Refund(id string, incarnation uint64, samples int) {
+	x := r.known(id)
+	if x == nil {
+		return
+	}
+	now := r.now()
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.incarnation != incarnation {
+		return
+	}
+	x.offered.subtract(now, float64(samples))
+	if x.limits.SamplesPerSecond > 0 {
+		x.credit = min(x.credit+uint64(samples), uint64(burst(x.limits)))
+	}
 }
 
 // ChargeNewSeries charges new series against the tenant's rate limit. They are known only after
@@ -174,9 +194,10 @@ func (r *Limiter) ChargeNewSeries(id string, incarnation uint64, series float64)
 func (r *Limiter) check(x *tenantRate, id string, t view.Tenant, now time.Time) error {
 	if x.incarnation != t.Incarnation { // the tenant was deleted and recreated
 		x.incarnation, x.samples, x.series, x.offered, x.newSeries = t.Incarnation, tokenBucket{}, tokenBucket{}, rateMeter{}, rateMeter{}
-		x.granted, x.emptyUntil = 0, time.Time{}
+		x.granted, x.credit, x.emptyUntil = 0, 0, time.Time{}
 	}
 	x.limits, x.seen = t.Limits, now
+	x.credit = min(x.credit, uint64(burst(t.Limits)))
 	part := r.part(t.Incarnation, now)
 	for _, l := range x.each() {
 		switch {
