@@ -293,6 +293,9 @@ func checkSpec(prefix string, s *clusterpb.TenantSpec) *clusterpb.Refusal {
 	if d := s.GetDurability(); s != nil && s.Durability != nil && d != DurabilityWrite && d != DurabilityFsync {
 		return Invalid(prefix+"durability", "%sdurability %s: want %s or %s", prefix, Quote(d), DurabilityWrite, DurabilityFsync)
 	}
+	if r := checkSeriesPerMetric(prefix, s.GetSeriesPerMetric()); r != nil {
+		return r
+	}
 	return firstRefusal(CheckRelabel(prefix, s.GetRelabel()), checkHA(prefix+"ha.", s.GetHa()), checkShards(prefix, s), checkOTLP(prefix, s.GetOtlp()),
 		checkRuleOptions(prefix+"rules.", s.GetRules()), checkSeriesRetention(prefix, s.GetSeriesRetention()))
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/common/model"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/proto/limits"
 )
 
 // eventField is a field of an object as events show it, under its name in the admin API.
@@ -61,6 +62,7 @@ func specEventFields(prefix string, s *clusterpb.TenantSpec) []eventField {
 	return append(facts, eventField{field: prefix + "start_timestamps", value: starts}, eventField{field: prefix + "relabel", list: ruleTexts(s.GetRelabel())},
 		eventField{field: prefix + "query.experimental_functions", value: experimental},
 		eventField{field: prefix + "series_retention", list: retentionEntryTexts(s.GetSeriesRetention())},
+		eventField{field: prefix + "series_per_metric", list: limits.PerMetricTexts(s.GetSeriesPerMetric())},
 		eventField{field: prefix + "durability", value: s.GetDurability()},
 		eventField{field: prefix + "otlp.promote_resource_attributes", list: s.GetOtlp().GetPromoteResourceAttributes()},
 		eventField{field: prefix + "otlp.promote_scope_metadata", value: textIfSet(scopeOption(s), strconv.FormatBool)})

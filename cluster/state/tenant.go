@@ -147,6 +147,7 @@ func resolveConfig(spec, defaults *clusterpb.TenantSpec) TenantConfig {
 		FutureWindow:     firstSet(10*minute, spec.FutureWindowMs, defaults.FutureWindowMs),
 		Limits:           limits.Resolve(spec.GetLimits(), defaults.GetLimits()),
 	}
+	c.Limits.SeriesPerMetric = limits.ResolvePerMetric(spec.GetSeriesPerMetric(), defaults.GetSeriesPerMetric())
 	c.ConfiguredBucketRetention = firstSet(0, spec.BucketRetentionMs, defaults.BucketRetentionMs)
 	if c.Relabel = spec.GetRelabel(); c.Relabel == nil {
 		c.Relabel = defaults.GetRelabel()

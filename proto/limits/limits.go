@@ -27,6 +27,8 @@ type Values struct {
 	LabelValueLength    int64 // maximum length in bytes
 	Exemplars           int64
 	Rules               int64 // recording and alerting rules
+	// SeriesPerMetric is the result of ResolvePerMetric. It must not be modified.
+	SeriesPerMetric *clusterpb.SeriesPerMetric
 }
 
 var unset = &clusterpb.Limits{}
