@@ -37,7 +37,7 @@ type formerSeries struct {
 func (i *Ingester) endFormer(ctx context.Context, r quorum.Request, former *formerSeries) []bool {
 	raised := time.UnixMilli(r.View.SourceLabelsFrom)
 	markers := former.markers.wire
-	isLimited := r.Tenant.Limits.ActiveSeries > 0
+	isLimited := r.Tenant.Limits.HasSeriesLimit()
 	isVisible := func(s wire.Series) bool { return markers.FirstTime(s) <= raised.Add(lookback).UnixMilli() }
 	if len(markers.Series) == 0 || !isLimited && !slices.ContainsFunc(markers.Series, isVisible) {
 		return nil

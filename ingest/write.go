@@ -164,6 +164,9 @@ func (i *Ingester) write(ctx context.Context, tenant string, by routingView, b *
 		req.Active = i.endFormer(ctx, req, b.former)
 	}
 	r := i.writer.Write(ctx, req)
+	if r.OverSeriesLimit > 0 {
+		i.Rates.Refund(tenant, by.tenant.Incarnation, r.OverSeriesLimit)
+	}
 	i.reportResult(tenant, b.wire.Newest, r)
 	verdict.AddTo(r)
 	return r, nil

@@ -140,6 +140,8 @@ type pass struct {
 	raw  []byte // encoded labels of the current series
 	hash uint64
 
+	refusal Outcome // result of the last check of the quota
+
 	replicated bool // whether another replica has stored the share
 	newSeries  int  // number of series created so far
 }
@@ -242,7 +244,7 @@ func (p *pass) sample(ref storage.SeriesRef, t int64, v sampleValue) storage.Ser
 		return p.sample(p.lookUp(), t, v)
 	}
 	if errors.Is(err, errSeriesLimit) {
-		p.out[p.i] = SeriesLimit // samples over the series limit cause no allocation
+		p.out[p.i] = p.refusal // samples over the series limit cause no allocation
 		return ref
 	}
 	if err != nil {

@@ -108,8 +108,11 @@ func (e *engine) appendRound(ctx context.Context, groups [][]deferredSample, opt
 // checkLimits returns Stored if the series limit and the limit on the head's growth allow a deferred sample, and
 // otherwise its outcome.
 func (e *engine) checkLimits(app storage.AppenderV2, s *deferredSample) Outcome {
-	overQuota := s.isNew && e.overQuota(s.hash, s.replicated)
-	if !overQuota && e.mayGrow() {
+	byQuota := Stored
+	if s.isNew {
+		byQuota = e.checkQuota(s.labels, s.hash, s.replicated)
+	}
+	if byQuota == Stored && e.mayGrow() {
 		return Stored
 	}
 	ls, ok := keepLabels(s.labels)
@@ -118,8 +121,8 @@ func (e *engine) checkLimits(app storage.AppenderV2, s *deferredSample) Outcome 
 	}
 	ref, _ := app.(storage.GetRef).GetRef(ls, ls.Hash())
 	switch {
-	case ref == 0 && overQuota:
-		return SeriesLimit
+	case ref == 0 && byQuota != Stored:
+		return byQuota
 	case e.mayGrow(), ref != 0 && s.buckets() == 0:
 		return Stored
 	}

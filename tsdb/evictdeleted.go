@@ -7,6 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
+
 	"github.com/muster-metrics/muster/tsdb/deleted"
 )
 
@@ -64,8 +67,8 @@ func (e *engine) evictEnded(ctx context.Context, set deleted.Set) error {
 	if err != nil || len(sel.refs) == 0 {
 		return err
 	}
-	for i, ref := range sel.refs {
-		e.counter.uncount(ref, e.counter.keyOf(sel.hashes[i]))
+	if err := e.uncountAll(sel.refs); err != nil {
+		return err
 	}
 	done, err := sel.evict(ctx, e)
 	if err == nil {
@@ -73,6 +76,22 @@ func (e *engine) evictEnded(ctx context.Context, set deleted.Set) error {
 		e.cfg.Log.Info("evicted deleted series to blocks", "tenant", e.key.Tenant, "deleted", done.Found, "dropped", done.Series)
 	}
 	return err
+}
+
+// uncountAll excludes head series from the quota. The caller holds the cutting mutex.
+func (e *engine) uncountAll(refs []storage.SeriesRef) error {
+	ix, err := e.db.Head().Index()
+	if err != nil {
+		return fmt.Errorf("open head index: %w", err)
+	}
+	defer ix.Close()
+	var builder labels.ScratchBuilder
+	for _, ref := range refs {
+		if ix.Series(ref, &builder, nil) == nil { // otherwise the series has left the head and the counts
+			e.counter.uncount(ref, builder.Labels())
+		}
+	}
+	return nil
 }
 
 // awaitAppend waits for a running append, which may not know the newest deletions. It fails if the WAL is unusable.

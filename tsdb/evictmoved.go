@@ -95,7 +95,7 @@ func (e *engine) evictMoved(ctx context.Context, threshold int, moved func(hash 
 	if done.Found <= max(threshold, 0) {
 		return done, nil
 	}
-	if e.cfg.Quota(e.key).Series > 0 {
+	if e.cfg.Quota(e.key).isLimited() {
 		e.owner.Load().evicted.add(sel.hashes, e.cfg.Now())
 	}
 	return sel.evict(ctx, e)

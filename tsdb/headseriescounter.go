@@ -1,16 +1,18 @@
 package tsdb
 
 import (
+	"hash/maphash"
 	"sync"
 	"sync/atomic"
 
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 )
 
 // seriesCounter counts the series of a head per ring slot, at the finest slot resolution that a
-// ring can have. The head notifies it of each series that is created or removed.
+// ring can have, and per metric. The head notifies it of each series that is created or removed.
 type seriesCounter struct {
 	// keyOf maps a series hash to its ring key. The lowest bits of the key are the slot.
 	keyOf func(hash uint64) (key uint64)
@@ -24,19 +26,35 @@ type seriesCounter struct {
 
 	mu       sync.Mutex
 	slots    map[uint16]int32 // series count per slot; empty slots are omitted
+	metrics  map[uint64]int32 // series count by hashMetric; metrics without series are omitted
+	total    int64            // sum of the counts in slots, and also in metrics
 	lastPart *SlotSet         // slot set most recently passed to countIn
 	inPart   int64            // cached number of series in the slot set most recently passed to countIn
-	// uncounted holds the ring keys of the head series that do not count towards the
+	// uncounted holds the places of the head series that do not count towards the
 	// tenant's series limit (see DB.Uncount). uncountedLen is the size of the map.
-	uncounted    map[storage.SeriesRef]uint64
+	uncounted    map[storage.SeriesRef]place
 	uncountedLen atomic.Int64
+}
+
+// A place identifies the two counts that include a series.
+type place struct {
+	key    uint64 // ring key
+	metric uint64 // see hashMetric
+}
+
+var metricSeed = maphash.MakeSeed()
+
+func hashMetric(name string) uint64 { return maphash.String(metricSeed, name) }
+
+func (c *seriesCounter) placeOf(ls labels.Labels) place {
+	return place{key: c.keyOf(ls.Hash()), metric: hashMetric(ls.Get(model.MetricNameLabel))}
 }
 
 // maxSlots must equal ring.MaxSlots.
 const maxSlots = 1 << 16
 
 func newSeriesCounter(cfg *Config, tenant string) *seriesCounter {
-	c := &seriesCounter{keyOf: func(hash uint64) uint64 { return hash }, slots: map[uint16]int32{}, allSeries: cfg.series}
+	c := &seriesCounter{keyOf: func(hash uint64) uint64 { return hash }, slots: map[uint16]int32{}, metrics: map[uint64]int32{}, allSeries: cfg.series}
 	if cfg.SlotKey != nil {
 		c.keyOf = cfg.SlotKey(tenant)
 	}
@@ -54,10 +72,10 @@ func (*seriesCounter) PreCreation(labels.Labels) error { return nil }
 func (c *seriesCounter) PostCreation(ls labels.Labels) {
 	c.change(1)
 	c.bytes.Add(bytesOf(ls) + c.extraBytes)
-	key := c.keyOf(ls.Hash())
+	at := c.placeOf(ls)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.add(key, 1)
+	c.add(at, 1)
 }
 
 // change adds n to the number of series in this head and in all heads.
@@ -83,33 +101,47 @@ func (c *seriesCounter) PostDeletion(gone map[chunks.HeadSeriesRef]labels.Labels
 	c.change(-int64(len(gone)))
 	type one struct {
 		ref storage.SeriesRef
-		key uint64
+		at  place
 	}
 	all := make([]one, 0, len(gone))
 	for ref, ls := range gone {
 		size := bytesOf(ls) + c.extraBytes
 		c.bytes.Add(-size)
 		c.removedBytes.Add(size)
-		all = append(all, one{storage.SeriesRef(ref), c.keyOf(ls.Hash())})
+		all = append(all, one{storage.SeriesRef(ref), c.placeOf(ls)})
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, s := range all {
 		if _, uncounted := c.forgetUncounted(s.ref); !uncounted {
-			c.add(s.key, -1)
+			c.add(s.at, -1)
 		}
 	}
 }
 
-// add adds n to the series count of the key's slot. The caller holds mu.
-func (c *seriesCounter) add(key uint64, n int32) {
-	at := uint16(key % maxSlots)
-	if c.lastPart != nil && c.lastPart.has(key) {
+// add adds n to the series counts of a slot and a metric. The caller holds mu.
+func (c *seriesCounter) add(at place, n int32) {
+	if c.lastPart != nil && c.lastPart.has(at.key) {
 		c.inPart += int64(n)
 	}
-	if c.slots[at] += n; c.slots[at] == 0 {
-		delete(c.slots, at)
+	c.total += int64(n)
+	addCount(c.slots, uint16(at.key%maxSlots), n)
+	addCount(c.metrics, at.metric, n)
+}
+
+func addCount[K comparable](counts map[K]int32, key K, n int32) {
+	if sum := counts[key] + n; sum == 0 {
+		delete(counts, key)
+	} else {
+		counts[key] = sum
 	}
+}
+
+// metricAmong estimates how many of n counted series belong to a metric, from the metric's fraction of all counted series.
+func (c *seriesCounter) metricAmong(name string, n int64) float64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return float64(c.metrics[hashMetric(name)]) * float64(n) / float64(max(c.total, 1))
 }
 
 // countIn returns the number of series in the slot set. The result is cached, and is recomputed
@@ -148,18 +180,19 @@ func (c *seriesCounter) scan(p *SlotSet) (in int64) {
 }
 
 // uncount excludes a series from the quota.
-func (c *seriesCounter) uncount(ref storage.SeriesRef, key uint64) {
+func (c *seriesCounter) uncount(ref storage.SeriesRef, ls labels.Labels) {
+	at := c.placeOf(ls)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if _, known := c.uncounted[ref]; known {
 		return
 	}
 	if c.uncounted == nil {
-		c.uncounted = map[storage.SeriesRef]uint64{}
+		c.uncounted = map[storage.SeriesRef]place{}
 	}
-	c.uncounted[ref] = key
+	c.uncounted[ref] = at
 	c.uncountedLen.Store(int64(len(c.uncounted)))
-	c.add(key, -1)
+	c.add(at, -1)
 }
 
 // isUncounted reports whether a series is excluded from the quota.
@@ -175,19 +208,19 @@ func (c *seriesCounter) isUncounted(ref storage.SeriesRef) bool {
 
 // forgetUncounted removes a series from the set of series that are excluded from the quota. The
 // caller holds mu.
-func (c *seriesCounter) forgetUncounted(ref storage.SeriesRef) (key uint64, known bool) {
-	if key, known = c.uncounted[ref]; known {
+func (c *seriesCounter) forgetUncounted(ref storage.SeriesRef) (at place, known bool) {
+	if at, known = c.uncounted[ref]; known {
 		delete(c.uncounted, ref)
 		c.uncountedLen.Store(int64(len(c.uncounted)))
 	}
-	return key, known
+	return at, known
 }
 
 // recount makes an excluded series count towards the quota again.
 func (c *seriesCounter) recount(ref storage.SeriesRef) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if key, known := c.forgetUncounted(ref); known {
-		c.add(key, 1)
+	if at, known := c.forgetUncounted(ref); known {
+		c.add(at, 1)
 	}
 }

@@ -86,6 +86,8 @@ func countByOutcome(out []Outcome, to *[outcomes]prometheus.Counter) {
 	for _, o := range out {
 		if o < outcomes {
 			n[o]++
+		} else if o == MetricLimit {
+			n[SeriesLimit]++
 		}
 	}
 	for o, n := range n {

@@ -23,6 +23,8 @@ import (
 type Quota struct {
 	// Series is the cluster-wide limit. Zero means no limit.
 	Series int64
+	// PerMetric returns the cluster-wide limit of a metric, or zero if it has none. It is nil if no metric has a limit.
+	PerMetric func(name string) int64
 	// Slots is the set of slots whose series this store counts to estimate the cluster-wide number.
 	// If it is nil, the store does not enforce the limit.
 	Slots *SlotSet
@@ -68,11 +70,15 @@ var errSeriesLimit = errors.New("the tenant has reached its active series limit"
 const replicaAllowance = 0.5
 
 // limit returns the number of series in the quota's slots at which this store stops accepting new
-// series.
-func (q Quota) limit(replicated bool) float64 {
-	most := float64(q.Series) * float64(q.Slots.counted) / float64(q.Slots.slots)
-	if q.Resharded { // 5% and four standard deviations
-		most += most/20 + 4*math.Sqrt(most*(1-q.Slots.Share()))
+// series, for a cluster-wide limit. With hasMargin, it allows for slots with more than their share of the series.
+func (q Quota) limit(series int64, hasMargin, replicated bool) float64 {
+	share := float64(series) * float64(q.Slots.counted) / float64(q.Slots.slots)
+	most := share
+	if q.Resharded {
+		most += share / 20
+	}
+	if q.Resharded || hasMargin { // four standard deviations
+		most += 4 * math.Sqrt(share*(1-q.Slots.Share()))
 	}
 	if replicated {
 		most += replicaAllowance * most
@@ -80,9 +86,12 @@ func (q Quota) limit(replicated bool) float64 {
 	return most
 }
 
+// isLimited reports whether the tenant has a limit on all its series, or on the series of a metric.
+func (q Quota) isLimited() bool { return q.Series > 0 || q.PerMetric != nil }
+
 // applies reports whether a series limit is set and this store can estimate the tenant's
 // number of series.
-func (q Quota) applies() bool { return q.Series > 0 && q.Slots != nil && q.Slots.counted > 0 }
+func (q Quota) applies() bool { return q.isLimited() && q.Slots != nil && q.Slots.counted > 0 }
 
 // QuotaUse holds a tenant's estimated series count and its limit.
 type QuotaUse struct {
@@ -97,7 +106,7 @@ type QuotaUse struct {
 // can estimate.
 func (u Usage) Quotas() (all []QuotaUse) {
 	for _, t := range u.d.all() {
-		if q := u.d.cfg.Quota(t.key); q.applies() {
+		if q := u.d.cfg.Quota(t.key); q.Series > 0 && q.applies() {
 			t.ifOpen(func(e *engine) {
 				counted := float64(e.counter.countIn(q.Slots))
 				all = append(all, QuotaUse{t.key, counted * float64(q.Slots.slots) / float64(q.Slots.counted), q.Series})
@@ -107,22 +116,35 @@ func (u Usage) Quotas() (all []QuotaUse) {
 	return all
 }
 
-// overQuota reports whether creating the current series would exceed the quota.
-func (p *pass) overQuota() bool { return p.engine.overQuota(p.hash, p.replicated) }
+// overQuota reports whether creating the current series would exceed the quota, and sets p.refusal.
+func (p *pass) overQuota() bool {
+	p.refusal = p.engine.checkQuota(viewBytes(p.raw), p.hash, p.replicated)
+	return p.refusal != Stored
+}
 
-// overQuota reports whether creating a series would exceed the quota. The caller holds the writing lock.
-func (e *engine) overQuota(hash uint64, replicated bool) bool {
+// checkQuota returns Stored if the quota allows the creation of a series, and otherwise the outcome of its samples. The
+// caller holds the writing lock.
+func (e *engine) checkQuota(raw string, hash uint64, replicated bool) Outcome {
 	g := &e.growth
 	if !g.quotaKnown {
 		g.quota, g.quotaKnown = e.cfg.Quota(e.key), true
 	}
 	q := g.quota
-	over := q.applies() && q.Slots.has(e.counter.keyOf(hash)) && float64(e.counter.countIn(q.Slots)) >= q.limit(replicated)
-	if over && g.readmitting.Load() { // the series may be about to get its place back, so the refusal must be retryable
-		g.exhausted = true
-		return false
+	if !q.applies() || !q.Slots.has(e.counter.keyOf(hash)) {
+		return Stored
 	}
-	return over
+	outcome, counted := Stored, e.counter.countIn(q.Slots)
+	switch {
+	case e.isMetricFull(q, raw, counted, replicated):
+		outcome = MetricLimit
+	case q.Series > 0 && float64(counted) >= q.limit(q.Series, false, replicated):
+		outcome = SeriesLimit
+	}
+	if outcome != Stored && g.readmitting.Load() { // the series may be about to get its place back, so the refusal must be retryable
+		g.exhausted = true
+		return Stored
+	}
+	return outcome
 }
 
 // recount makes a series that was excluded from the tenant's series limit (see DB.Uncount) count
@@ -133,7 +155,7 @@ func (p *pass) recount(share Share, ref storage.SeriesRef) bool {
 		return true
 	}
 	for ; p.i < len(p.out) && skipSample(share); p.i++ {
-		p.out[p.i] = SeriesLimit
+		p.out[p.i] = p.refusal
 	}
 	return false
 }
@@ -172,7 +194,7 @@ func (d *DB) Uncount(ctx context.Context, key Key, share Share) error {
 	refs, ok := app.(storage.GetRef)
 	for share.Reset(); ok && share.Next(); {
 		if ref, _ := refs.GetRef(viewLabels(share.Labels()), share.Hash()); ref != 0 {
-			e.counter.uncount(ref, e.counter.keyOf(share.Hash()))
+			e.counter.uncount(ref, viewLabels(share.Labels()))
 		}
 	}
 	if err := app.Rollback(); err != nil {
@@ -265,7 +287,7 @@ func (u Usage) Admit(ctx context.Context, key Key, series [][]byte) error {
 // limitedSeries returns the labels of the n oldest head series with an in-order sample since the given time, if the
 // tenant has a series limit. The time math.MinInt64 selects all series.
 func (e *engine) limitedSeries(ctx context.Context, n, since int64) (series [][]byte, err error) {
-	if e.cfg.Quota(e.key).Series <= 0 {
+	if !e.cfg.Quota(e.key).isLimited() {
 		return nil, nil
 	}
 	ix, err := promtsdb.NewRangeHead(e.db.Head(), since, math.MaxInt64).Index()
@@ -308,7 +330,7 @@ func (e *engine) readmit(ctx context.Context) error {
 // limit again. They look inactive, because their samples wait behind those that are refused. The list is chosen
 // once, and lasts until a scheduled compaction. The caller holds the cutting mutex.
 func (e *engine) keepingPlaces(ctx context.Context, cut func() error) error {
-	if !e.growth.limits.IsConfined() || e.cfg.Quota(e.key).Series <= 0 {
+	if !e.growth.limits.IsConfined() || !e.cfg.Quota(e.key).isLimited() {
 		return cut()
 	}
 	series, err := torn.LoadSeries(e.dir)

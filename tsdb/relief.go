@@ -145,7 +145,7 @@ func (r Relief) cut(ctx context.Context, e *engine, inOrder bool) (err error) {
 // earlyCutEnd returns the time up to which a head may be compacted early. A later end would make all
 // current samples out of order.
 func (e *engine) earlyCutEnd() int64 {
-	if e.cfg.Quota(e.key).Series > 0 {
+	if e.cfg.Quota(e.key).isLimited() {
 		return e.cfg.Now().Add(-activeFor).UnixMilli()
 	}
 	return e.cfg.Now().UnixMilli()
@@ -173,7 +173,7 @@ func (e *engine) logsManyRemovedSeries() bool {
 // passes the oldest sample that the head had at the removal, which may come from a clock that is a little ahead.
 func (e *engine) checkpointEnd(compactedInOrder bool) int64 {
 	end, newest := e.earlyCutEnd(), max(e.db.Head().MaxTime(), 0)
-	switch limited := e.cfg.Quota(e.key).Series > 0; {
+	switch limited := e.cfg.Quota(e.key).isLimited(); {
 	case limited && !compactedInOrder: // the series of a sender that is behind are still active
 		return min(end, newest-activeFor.Milliseconds())
 	case !limited && newest <= end+time.Minute.Milliseconds():

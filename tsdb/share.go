@@ -43,11 +43,18 @@ const (
 	outcomes                    // number of outcomes
 )
 
+// MetricLimit is the outcome for a new series that would exceed its metric's limit. The values before it belong to other
+// packages, and the metrics count it as SeriesLimit.
+const MetricLimit Outcome = 15
+
 var outcomeNames = [outcomes]string{"stored", "conflict", "hole", "bad_labels", "bad_histogram", "series_limit", "stale_series", "failed"}
 
 func (o Outcome) String() string {
 	if o < outcomes {
 		return outcomeNames[o]
+	}
+	if o == MetricLimit {
+		return "metric_limit"
 	}
 	return "unknown"
 }

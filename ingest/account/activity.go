@@ -294,7 +294,7 @@ func (a *Account) RefusedTenants(most int) (out []RefusedTenant) {
 	now := l.now()
 	for _, tenant := range a.log.history.latest(time.Now().Add(-time.Minute), maxRefusedTenants) {
 		if r := l.find(tenant).refusedNow(now, l.began); r.RefusedPerSecond > 0 {
-			r.Tenant = tenant
+			r.Tenant, r.Reason = tenant, a.log.history.statusReason(tenant, r.Reason)
 			out = append(out, r)
 		}
 	}

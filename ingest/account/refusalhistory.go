@@ -17,7 +17,7 @@ const (
 	// refusalAge is how long refusals are kept.
 	refusalAge = time.Hour
 	// maxTenantRefusals and maxRefusals limit the number of entries per tenant and in total. An
-	// entry uses less than a kilobyte, because all its texts are truncated.
+	// entry uses about a kilobyte, because its texts are truncated, plus the size of series_per_metric.
 	maxTenantRefusals = 100
 	maxRefusals       = 10_000
 )

@@ -28,6 +28,8 @@ type Result struct {
 	Waits   []Reason
 	// Mislabelled counts the refused samples whose split label names a tenant that the request cannot write to.
 	Mislabelled int
+	// OverSeriesLimit counts the samples that active_series or series_per_metric has refused. Result.Add does not merge it.
+	OverSeriesLimit int
 	// HA holds the deduplication counts of a single tenant, so Result.Add does not merge it.
 	HA HACounts
 	// Deferrals holds the reasons why samples must be retried. Refusals and ExemplarRefusals hold

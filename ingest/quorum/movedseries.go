@@ -37,7 +37,7 @@ func clusterTimeAgo(v *view.View, d time.Duration) int64 {
 
 // resharded reports whether a tenant has a series limit, and its shards have changed within d.
 func resharded(v *view.View, t view.Tenant, d time.Duration) bool {
-	return t.Limits.ActiveSeries > 0 && slices.ContainsFunc(t.FormerRoutes, func(r *clusterpb.Route) bool {
+	return t.Limits.HasSeriesLimit() && slices.ContainsFunc(t.FormerRoutes, func(r *clusterpb.Route) bool {
 		return r.GetRing() == t.Ring && r.GetEndMs() > clusterTimeAgo(v, d)
 	})
 }
@@ -76,7 +76,7 @@ func (f *fullTenants) has(id string, t view.Tenant) bool {
 // Otherwise they would fill the new replicas, and each change of shards would raise the tenant's total.
 // It returns the series to send; nil means all.
 func (w *write) refuseNewIfFull(ctx context.Context) []uint32 {
-	if w.Exempt || !resharded(w.View, w.Tenant, arrivalTime) || !w.writer.full.has(w.ID, w.Tenant) {
+	if w.Exempt || w.Tenant.Limits.ActiveSeries <= 0 || !resharded(w.View, w.Tenant, arrivalTime) || !w.writer.full.has(w.ID, w.Tenant) {
 		return nil
 	}
 	all := seriesNumbers(len(w.Batch.Series))
@@ -103,7 +103,8 @@ func (w *write) resendMoved(ctx context.Context) bool {
 	}
 	v := w.writer.cfg.Views.Latest()
 	t, ok := v.Tenant(w.ID)
-	if len(w.quorum.seriesWith(func(e *seriesVotes, b *sampleVotes) bool { return e.replicas > 0 && b.overLimit() })) > 0 {
+	// A full metric must not mark the tenant as full, or refuseNewIfFull would refuse the other metrics' new series.
+	if len(w.quorum.seriesWith(func(e *seriesVotes, b *sampleVotes) bool { return e.replicas > 0 && b.overLimit() && !b.metricFull })) > 0 {
 		w.writer.full.note(w.ID, w.Tenant)
 	}
 	if v.Renames(time.Now()) { // a series may have lost its place to a successor, although a sender still writes it

@@ -31,6 +31,10 @@ func (w *write) result() *account.Result {
 			r.Refuse(why)
 		}
 	}
+	if len(sum.overMetric) > 0 {
+		r.Refuse(w.metricLimitReason(sum.overMetric))
+	}
+	r.OverSeriesLimit = sum.refused[seriesLimit] + len(sum.overMetric)
 	if deferred := cmp.Or(sum.deferred, sum.deferredExemplars); deferred > 0 {
 		first := b.Text(b.Series[sum.firstDeferred])
 		for _, text := range slices.SortedFunc(maps.Keys(w.failures), func(a, b string) int { return cmp.Or(w.failures[b]-w.failures[a], strings.Compare(a, b)) }) {
@@ -38,6 +42,23 @@ func (w *write) result() *account.Result {
 		}
 	}
 	return r
+}
+
+// metricLimitReason returns the reason for the samples that limits per metric have refused, given the series of each. It
+// names the metric with the most samples.
+func (w *write) metricLimitReason(refused []uint32) account.Reason {
+	b, samples := w.Batch, map[string]int{}
+	var most string
+	for _, n := range refused {
+		name := b.Metric(b.Series[n])
+		samples[name]++
+		if samples[name] > samples[most] {
+			most = name
+		}
+	}
+	first := slices.IndexFunc(refused, func(n uint32) bool { return b.Metric(b.Series[n]) == most })
+	full := account.FullMetric{Tenant: w.ID, Name: most, Others: len(samples) - 1, Limits: w.Tenant.Limits.SeriesPerMetric}
+	return full.Reason(len(refused), b.Text(b.Series[refused[first]]))
 }
 
 // firstExemplar returns the formatted series of the first exemplar that was refused for the given

@@ -30,6 +30,9 @@ var refusalClasses = [...]peerpb.Outcome{
 }
 
 func refusalClassOf(o peerpb.Outcome) (int, bool) {
+	if o == peerpb.Outcome_METRIC_LIMIT {
+		return seriesLimit, true
+	}
 	class := slices.Index(refusalClasses[:], o)
 	return max(class, 0), class >= 0
 }
@@ -45,6 +48,8 @@ type sampleVotes struct {
 	lost    uint8    // number of replicas that failed to store the sample for a transient reason
 	stale   bool     // whether a replica reported that the series' slot has moved; this also counts as a failure
 	refused refusals // number of permanent refusals for each reason in refusalClasses
+	// metricFull is true if a refusal in the class seriesLimit concerns the limit of the series' metric.
+	metricFull bool
 }
 
 func (b *sampleVotes) refusals() int {
@@ -150,6 +155,7 @@ func (t *tracker) countOutcomes(s *share, outcome func(i int) peerpb.Outcome) {
 func (t *tracker) countVote(n uint32, e *seriesVotes, b *sampleVotes, o peerpb.Outcome) {
 	if c, ok := refusalClassOf(o); ok {
 		b.refused[c]++
+		b.metricFull = b.metricFull || o == peerpb.Outcome_METRIC_LIMIT
 	} else if o == peerpb.Outcome_STORED {
 		b.stored++
 	} else {
@@ -291,6 +297,8 @@ type summary struct {
 	refused       [len(refusalClasses)]int
 	first         [len(refusalClasses)]uint32
 	firstDeferred uint32
+	// overMetric has the series of each sample that a limit per metric has refused. refused omits these samples.
+	overMetric []uint32
 	// Exemplars that did not reach a quorum affect the response only if the write has no samples.
 	exemplars, deferredExemplars int
 	refusedExemplars             [len(refusalClasses)]int
@@ -326,6 +334,8 @@ func (s *summary) count(n uint32, kind wire.Kind, b *sampleVotes) {
 		}
 	case b.verdict == refused && exemplar:
 		s.refusedExemplars[mostFrequent(b.refused)]++
+	case b.verdict == refused && b.metricFull && mostFrequent(b.refused) == seriesLimit:
+		s.overMetric = append(s.overMetric, n)
 	case b.verdict == refused:
 		c := mostFrequent(b.refused)
 		if s.refused[c]++; s.refused[c] == 1 {

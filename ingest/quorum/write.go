@@ -108,7 +108,7 @@ func (q *Writer) write(ctx context.Context, r Request) *account.Result {
 		return w.result()
 	}
 	switch {
-	case r.Tenant.Limits.ActiveSeries <= 0:
+	case !r.Tenant.Limits.HasSeriesLimit():
 	case r.Exempt:
 		w.active = slices.Repeat([]bool{true}, len(r.Batch.Series))
 	default:

@@ -208,7 +208,8 @@ func (rep *Replica) noteRefused(s *peerpb.Share, out []peerpb.Outcome) {
 	r := wire.NewReader(s.Frames)
 	for at := 0; r.Next(); at += r.Samples() {
 		if out != nil && !slices.ContainsFunc(out[at:at+r.Samples()], func(o peerpb.Outcome) bool {
-			return o == peerpb.Outcome_STALE_SERIES || o == peerpb.Outcome_SERIES_LIMIT || o == peerpb.Outcome_CONFLICT && r.Kind() != wire.Exemplars
+			return o == peerpb.Outcome_STALE_SERIES || o == peerpb.Outcome_SERIES_LIMIT || o == peerpb.Outcome_METRIC_LIMIT ||
+				o == peerpb.Outcome_CONFLICT && r.Kind() != wire.Exemplars
 		}) {
 			continue
 		}

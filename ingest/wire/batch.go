@@ -127,6 +127,20 @@ func (b *Batch) Text(s Series) string {
 	return Text(r.Labels())
 }
 
+// Metric returns the metric name of a series, or "" if it has none.
+func (b *Batch) Metric(s Series) string {
+	r := NewReader(b.Frame(s))
+	r.Next()
+	for name, rest, ok := nextString(r.Labels()); ok; name, rest, ok = nextString(rest) {
+		var value []byte
+		value, rest, _ = nextString(rest)
+		if string(name) == "__name__" {
+			return string(value)
+		}
+	}
+	return ""
+}
+
 // begin reserves a header and about n bytes for a frame, and returns the offset of the frame.
 func (b *Batch) begin(n int) int {
 	start := len(b.Frames)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/proto/limits"
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/throttle"
@@ -56,13 +57,17 @@ func (q *Quotas) Of(key tsdb.Key) tsdb.Quota {
 	if t.GetIncarnation() != key.Incarnation {
 		return tsdb.Quota{}
 	}
-	limit := st.TenantConfig(t).Limits.ActiveSeries
-	if limit <= 0 {
+	set := st.TenantConfig(t).Limits
+	if !set.HasSeriesLimit() {
 		return tsdb.Quota{}
 	}
 	self, now := ring.Store(st.StoreByID(q.store[:]).GetNumber()), q.now()
 	resharded := t.GetRoute().GetBeginMs() <= now.UnixMilli() && st.GainedSeries(t, self, now.Add(-minTenure).UnixMilli())
-	return tsdb.Quota{Series: limit, Slots: q.countedSlots(st, t, self), Resharded: resharded}
+	quota := tsdb.Quota{Series: set.ActiveSeries, Slots: q.countedSlots(st, t, self), Resharded: resharded}
+	if perMetric := set.SeriesPerMetric; perMetric != nil {
+		quota.PerMetric = func(name string) int64 { return limits.OfMetric(perMetric, name) }
+	}
+	return quota
 }
 
 // Arriving reports whether this store has gained slots of an existing tenant so recently that their series may
