@@ -109,6 +109,8 @@ type Config struct {
 	// GuessesNames reports whether a tenant's blocks that overlap [mint, maxt] may not record their written
 	// label names. Nil means false.
 	GuessesNames func(tenant string, mint, maxt int64) bool
+	// FullMetrics returns warnings for a tenant's metrics that have more series than a value of series_per_metric allows. It may be nil.
+	FullMetrics func(ctx context.Context, tenant string, perMetric *clusterpb.SeriesPerMetric) []string
 	// SenderWarnings describes the effect of a change from st to next on the current senders. It may be nil.
 	SenderWarnings func(ctx context.Context, st, next *state.State) []string
 	// CAWarnings names the tenants whose senders depend on the cluster's CA. It may be nil.

@@ -35,6 +35,8 @@ const (
 	ListField     FieldType = "list"
 	NamesField    FieldType = "list of names"
 	LabelsField   FieldType = "labels"
+	// PerMetricField is an object with a default number and the numbers of some metrics.
+	PerMetricField FieldType = "numbers by metric"
 )
 
 // SettingsFields are the fields of the cluster's settings.
@@ -74,9 +76,10 @@ func fieldsOfSchema(name, prefix string) []Field {
 		var s schema
 		must(properties.Decode(&s))
 		f := Field{Path: prefix + fmt.Sprint(key), Values: s.Enum, Minimum: s.Minimum, Default: s.Default, Description: s.Description, ReadOnly: s.ReadOnly}
+		isPerMetric := path.Base(s.Ref) == "SeriesPerMetric" // one field, because it is replaced as a whole
 		if s.Ref != "" {
 			referenced := doc.Components.Schemas[path.Base(s.Ref)]
-			if referenced.Properties != nil && !s.ReadOnly {
+			if referenced.Properties != nil && !s.ReadOnly && !isPerMetric {
 				fields = append(fields, fieldsOfSchema(path.Base(s.Ref), f.Path+".")...)
 				continue
 			}
@@ -88,6 +91,8 @@ func fieldsOfSchema(name, prefix string) []Field {
 		switch kind := string(s.Type); {
 		case strings.HasSuffix(s.Ref, "/Duration"):
 			f.Type = DurationField
+		case isPerMetric:
+			f.Type = PerMetricField
 		case kind == `"integer"`:
 			f.Type = NumberField
 		case kind == `"boolean"`:

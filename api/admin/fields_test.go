@@ -35,7 +35,7 @@ func pathsOf(prefix string, t reflect.Type) []string {
 	fields, _ := fieldsOf(t)
 	var paths []string
 	for name, of := range fields {
-		if inner := pathsOf(prefix+name+".", of); inner != nil && name != "placement" { // a read-only object is one field
+		if inner := pathsOf(prefix+name+".", of); inner != nil && name != "placement" && name != "series_per_metric" { // each is one field
 			paths = append(paths, inner...)
 			continue
 		}

@@ -41,6 +41,8 @@ type specObject struct {
 	Durability       *string           `json:"durability,omitempty"`
 	Shards           *shardsText       `json:"shards,omitempty"`
 	Limits           *clusterpb.Limits `json:"limits,omitempty"`
+	// SeriesPerMetric limits the active series of each metric. It replaces the default as a whole.
+	SeriesPerMetric *perMetricObject `json:"series_per_metric,omitempty"`
 	// Query holds the tenant's query options.
 	Query *clusterpb.QueryOptions `json:"query,omitempty"`
 	// HA configures deduplication, which stores one copy of the samples from identical senders.
@@ -75,7 +77,7 @@ func specOf(s *clusterpb.TenantSpec) specObject {
 		OutOfOrderWindow: durationOrNil(effectiveWindow(s.OutOfOrderWindowMs)), Durability: s.Durability,
 		FutureWindow: durationOrNil(s.FutureWindowMs), StartTimestamps: startsOf(s.StartTimestamps), Shards: shardsOf(s.Shards),
 		Limits: s.GetLimits(), Query: s.GetQuery(), HA: haOf(s.GetHa()), OTLP: otlpOf(s.GetOtlp()), Relabel: relabelOf(s.GetRelabel()),
-		Rules: rulesOf(s.GetRules()),
+		Rules: rulesOf(s.GetRules()), SeriesPerMetric: perMetricOf(s.GetSeriesPerMetric()),
 	}
 }
 
@@ -112,7 +114,7 @@ func (o specObject) spec(prefix string) (*clusterpb.TenantSpec, error) {
 	spec := &clusterpb.TenantSpec{
 		RetentionMs: retention, BucketRetentionMs: inBucket, OutOfOrderWindowMs: outOfOrder, FutureWindowMs: future, Durability: o.Durability,
 		Limits: o.Limits, StartTimestamps: starts, Relabel: rules, Query: o.Query, Ha: ha, Shards: shards, Otlp: o.OTLP.options(),
-		Rules: ruleOptions,
+		Rules: ruleOptions, SeriesPerMetric: o.SeriesPerMetric.spec(),
 	}
 	if r := state.CheckSpecLimits(prefix, spec); r != nil {
 		return nil, refusal(r)
@@ -300,6 +302,8 @@ func (a *tenantAPI) putTenant(r *http.Request) (change, error) {
 		return change{}, err
 	}
 	cmd := &clusterpb.Command{Change: &clusterpb.Command_PutTenant{PutTenant: put}}
-	warn := func(_, next *state.State) []string { return a.tenantWarnings(next, id, o) }
+	warn := func(st, next *state.State) []string {
+		return append(a.tenantWarnings(next, id, o), a.perMetricWarnings(r.Context(), st, next, id)...)
+	}
 	return change{command: cmd, current: showTenant(id), answer: a.putAnswer(r, cmd, id, warn)}, nil
 }

@@ -48,6 +48,7 @@ func effectiveSpec(st *state.State, t *clusterpb.Tenant) *clusterpb.TenantSpec {
 			QueryOffsetMs: new(r.QueryOffset.Milliseconds()),
 		},
 	}
+	spec.SeriesPerMetric = l.SeriesPerMetric
 	if c.ZeroSamples {
 		spec.StartTimestamps = clusterpb.StartTimestamps_START_ZERO_SAMPLES.Enum()
 	}

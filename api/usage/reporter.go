@@ -81,6 +81,7 @@ type Reporter struct {
 	cardinality, ownCardinality fanout.Call[cardinalityQuery, *cardinality]
 	metrics, ownMetrics         fanout.Call[metricsQuery, metricsAnswer]
 	retention                   fanout.Call[retentionQuery, []admin.EntrySizes]
+	fullest                     fanout.Call[perMetricQuery, map[string]float64]
 }
 
 // New returns a Reporter and registers the handlers through which other members request this node's
@@ -102,6 +103,7 @@ func New(cfg Config) *Reporter {
 	r.metrics = fanout.Handle(cfg.Members, "metrics", r.localMetrics).Within(cardinalityTimeout)
 	r.ownMetrics = r.metrics.Apart()
 	r.retention = fanout.Handle(cfg.Members, "retention sizes", r.localRetentionSizes).Within(cardinalityTimeout)
+	r.fullest = fanout.Handle(cfg.Members, "fullest metrics", r.localFullestMetrics).Within(listTimeout)
 	return r
 }
 
@@ -140,12 +142,14 @@ type tenantUsage struct {
 	OfferedSamples, NewSeriesPerSecond float64
 	Memory, Disk                       int64
 	Bucket                             *int64 `json:",omitempty"` // bytes in the bucket; nil if not counted
+	// Metrics holds the series of the metrics that are closest to their limit in series_per_metric.
+	Metrics map[string]float64 `json:",omitempty"`
 	// Limit is the highest fraction that the tenant uses of any of its limits. On a single node it
 	// is meaningful only for ranking tenants.
 	Limit float64
 }
 
-// add adds every statistic of o to this usage, except the Limit fraction.
+// add adds every statistic of o to this usage, except Metrics and the Limit fraction.
 func (u *tenantUsage) add(o tenantUsage) {
 	u.Series += o.Series
 	u.NewSeries += o.NewSeries
@@ -163,12 +167,12 @@ func (u *tenantUsage) add(o tenantUsage) {
 }
 
 // addCounts adds counts to a sum, which may be nil, and returns the sum.
-func addCounts(sum, counts map[string]uint64) map[string]uint64 {
-	for reason, n := range counts {
+func addCounts[N uint64 | float64](sum, counts map[string]N) map[string]N {
+	for key, n := range counts {
 		if sum == nil {
-			sum = map[string]uint64{}
+			sum = map[string]N{}
 		}
-		sum[reason] += n
+		sum[key] += n
 	}
 	return sum
 }
@@ -182,6 +186,7 @@ func (u *tenantUsage) addNode(o tenantUsage) {
 	}
 	u.add(o)
 	u.Bucket = bucket
+	u.Metrics = addCounts(u.Metrics, o.Metrics)
 }
 
 // empty reports whether the node has no usage at all for the tenant.
@@ -260,9 +265,14 @@ func (r *Reporter) measure(ctx context.Context, m moment) (rows []tenantUsage, e
 }
 
 func (r *Reporter) measureTenant(ctx context.Context, t *clusterpb.Tenant, p *parts, w Written) (tenantUsage, error) {
-	stored, err := r.cfg.Store.Usage().Tenant(ctx, keyOf(t), p.of(t))
+	part := p.of(t)
+	metrics, err := r.measureMetrics(ctx, t, part, p.state.TenantConfig(t).Limits.SeriesPerMetric)
+	if err != nil {
+		return tenantUsage{}, err
+	}
+	stored, err := r.cfg.Store.Usage().Tenant(ctx, keyOf(t), part)
 	return tenantUsage{
-		Tenant: t.GetId(), Series: stored.Series, NewSeries: stored.NewSeries,
+		Tenant: t.GetId(), Series: stored.Series, NewSeries: stored.NewSeries, Metrics: metrics,
 		SamplesPerSecond: w.SamplesPerSecond, Refused: w.Refused, OfferedSamples: w.OfferedSamples, NewSeriesPerSecond: w.NewSeries,
 		RefusedRequests: w.RefusedRequests, Dropped: w.Dropped,
 		Memory: stored.MemoryBytes, Disk: stored.DiskBytes, Bucket: r.cfg.BucketBytes(t.GetId()),

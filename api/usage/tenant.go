@@ -52,6 +52,8 @@ type Limit struct {
 	Limit string  `json:"limit"`
 	Used  float64 `json:"used"`
 	Of    int64   `json:"of"`
+	// Metric is set for the limit series_per_metric.
+	Metric string `json:"metric,omitempty"`
 }
 
 // OneTenant is a tenant's current usage together with its per-minute history for the last hour.
@@ -86,15 +88,15 @@ func limitsOf(st *state.State, t *clusterpb.Tenant, u *tenantUsage) []Limit {
 	set := st.TenantConfig(t).Limits
 	out := []Limit{}
 	for _, l := range []Limit{
-		{"active_series", float64(u.Series), set.ActiveSeries},
-		{"new_series_per_second", rounded(u.NewSeriesPerSecond), set.NewSeriesPerSecond},
-		{"samples_per_second", rounded(max(u.OfferedSamples, u.SamplesPerSecond)), set.SamplesPerSecond},
+		{Limit: "active_series", Used: float64(u.Series), Of: set.ActiveSeries},
+		{Limit: "new_series_per_second", Used: rounded(u.NewSeriesPerSecond), Of: set.NewSeriesPerSecond},
+		{Limit: "samples_per_second", Used: rounded(max(u.OfferedSamples, u.SamplesPerSecond)), Of: set.SamplesPerSecond},
 	} {
 		if l.Of > 0 {
 			out = append(out, l)
 		}
 	}
-	return out
+	return append(out, metricsNearLimit(u.Metrics, set.SeriesPerMetric)...)
 }
 
 // fullest returns the highest fraction that a tenant uses of any of its limits.

@@ -40,7 +40,7 @@ func tenantFlags(create bool) []cli.Flag {
 			flags = append(flags, &cli.Int64Flag{Name: name, Usage: f.Description, DefaultText: text})
 		case admin.BoolField:
 			flags = append(flags, &cli.BoolFlag{Name: name, Usage: f.Description, DefaultText: text})
-		case admin.NamesField:
+		case admin.NamesField, admin.PerMetricField:
 			flags = append(flags, &cli.StringSliceFlag{Name: name, Usage: f.Description, DefaultText: text})
 		case admin.LabelsField:
 			flags = append(flags, &cli.StringSliceFlag{Name: name, Usage: "NAME=VALUE pairs: " + f.Description, DefaultText: text})
@@ -89,12 +89,16 @@ func tenantFromFlags(c *cli.Context) (map[string]any, error) {
 		switch f.Type {
 		case admin.NamesField:
 			value = fields.Distinct(fields.Names(flagText(c, flag)))
-		case admin.LabelsField:
-			labels, err := fields.Labels(flagText(c, flag))
+		case admin.LabelsField, admin.PerMetricField:
+			parse := fields.Labels
+			if f.Type == admin.PerMetricField {
+				parse = fields.PerMetric
+			}
+			object, err := parse(flagText(c, flag))
 			if err != nil {
 				return nil, usageError(fmt.Errorf("--%s: %w", flag, err))
 			}
-			value = labels
+			value = object
 		case admin.ListField:
 			normalize := fields.NormalizeRelabel
 			if f.Path == fields.SeriesRetention {

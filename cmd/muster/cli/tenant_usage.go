@@ -11,6 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/usage"
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cmd/muster/cli/display"
 )
 
@@ -100,7 +101,15 @@ func fullestLimit(limits []usage.Limit) string {
 		return "-"
 	}
 	l := slices.MaxFunc(limits, func(a, b usage.Limit) int { return cmp.Compare(part(a), part(b)) })
-	return fmt.Sprintf("%.0f%% of %s", 100*part(l), l.Limit)
+	return fmt.Sprintf("%.0f%% of %s", 100*part(l), limitName(l))
+}
+
+// limitName returns the name of a limit, followed by its metric if it has one.
+func limitName(l usage.Limit) string {
+	if l.Metric == "" {
+		return l.Limit
+	}
+	return l.Limit + " " + state.Quote(l.Metric)
 }
 
 // usageOfTenant prints one tenant's current usage and its trend over the last hour.
@@ -117,7 +126,7 @@ func (s stdio) usageOfTenant(t usage.OneTenant) {
 	})
 	rows := [][]string{}
 	for _, l := range t.Limits {
-		rows = append(rows, []string{l.Limit, display.Count(l.Used), display.Count(float64(l.Of))})
+		rows = append(rows, []string{limitName(l), display.Count(l.Used), display.Count(float64(l.Of))})
 	}
 	s.section([]string{"LIMIT", "USED", "OF"}, rows)
 	rows = nil

@@ -76,6 +76,8 @@ func TestTheWordDefaultResetsEveryTenantField(t *testing.T) {
 				value = "1m"
 			case f.Path == "series_retention":
 				value = yamlFile(t, "- {match: m, keep: 2d}")
+			case f.Type == admin.PerMetricField:
+				value, shown = "5k,up=7", f.Path+".metrics.up"
 			case f.Type == admin.LabelsField:
 				value, shown = "x=y", f.Path+".x"
 			case strings.HasSuffix(f.Path, "_url"):

@@ -166,6 +166,7 @@ func (n *Node) operatorRoutes(senders *reports.Senders) http.Handler {
 		Bucket:           n.newBucketAdmin(),
 		TenantSeries:     n.usage.Series,
 		RetentionSizes:   n.usage.RetentionSizes,
+		FullMetrics:      n.usage.FullMetricWarnings,
 		CountSeries:      n.prom.CountSeries,
 		Relabel:          relabelSeries,
 		RuleGroups:       n.prom.Rules.Summaries,

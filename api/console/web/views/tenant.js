@@ -66,7 +66,7 @@ const Writes = ({ t }) => html`
   <${Figure} name="refused samples" value=${count(t.refused)} note="in the last hour" />`
 
 const LimitUse = ({ t }) => t.limits.length > 0 && html`<ul class="ranks">${t.limits.map((l) => html`
-  <li><div class="of"><span>${words(l.limit)}</span><span class="num"><b>${percent(l.used / l.of)}</b> <span class="soft">${count(l.used)} of ${count(l.of)}</span></span></div><${Bar} part=${l.used / l.of} /></li>`)}</ul>`
+  <li><div class="of"><span>${words(l.limit)}${l.metric && html` <code class="small">${l.metric}</code>`}</span><span class="num"><b>${percent(l.used / l.of)}</b> <span class="soft">${count(l.used)} of ${count(l.of)}</span></span></div><${Bar} part=${l.used / l.of} /></li>`)}</ul>`
 
 function Hour({ of }) {
   if (!of) return null
@@ -143,6 +143,7 @@ function Settings({ of, id }) {
           ${row('local retention', 'retention', retention)}
           ${row('bucket retention', 'bucket_retention', retention)}
           ${t.series_retention && html`<dt>series retention</dt><dd>${t.series_retention.map((r) => html`<div>${r.keep}: ${r.match ? html`<code class="small">${r.match}</code>` : 'all other series'}</div>`)}</dd>`}
+          ${row('series per metric', 'series_per_metric', (p) => [['default', p.default], ...Object.entries(p.metrics || {})].map(([name, n]) => `${name}: ${n ? exact(n) : 'no limit'}`).join(', '))}
           ${row('out-of-order window', 'out_of_order_window')}
           ${row('durability', 'durability', (d) => d !== 'fsync' ? d : t.fsync_since ? `fsync since ${t.fsync_since}` : 'fsync, waiting for all members')}
           ${row('identical senders', 'ha', (ha) => ha.enabled ? 'deduplicated' : 'not deduplicated')}

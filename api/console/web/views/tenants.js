@@ -62,7 +62,7 @@ const Row = ({ t }) => {
       <td class="num" data-name="Samples per second">${count(t.samples_per_second)}</td>
       <td class="num" data-name="Series">${count(t.series)}</td>
       <td class="num" data-name="New (1h)">${count(t.new_series)}${before > 0 && t.new_series > Math.max(100, before / 5) && html` <${Tag} kind="warn" icon="cardinality">growing<//>`}</td>
-      <td data-name="Nearest limit" class="limit">${limit ? html`<span class="small">${words(limit.limit)} <b class="num">${percent(limit.used / limit.of)}</b></span><${Bar} part=${limit.used / limit.of} />` : html`<span class="faint">none</span>`}</td>
+      <td data-name="Nearest limit" class="limit">${limit ? html`<span class="small" title=${limit.metric}>${words(limit.limit)} <b class="num">${percent(limit.used / limit.of)}</b></span><${Bar} part=${limit.used / limit.of} />` : html`<span class="faint">none</span>`}</td>
       <td class="num" data-name="Refused (1h)">${t.refused > 0 ? html`<a href=${to(['tenants', t.id])} title=${t.refused_by_reason.map((r) => r.reason + ': ' + exact(r.samples)).join('\n')}><${Tag} kind="bad" icon="bad">${count(t.refused)}<//></a>` : '0'}</td>
       <td class="num nowrap" data-name="Disk">${bytes(t.disk_bytes)}</td>
       <td class="num nowrap" data-name="Bucket">${bytes(t.bucket_bytes)}</td>

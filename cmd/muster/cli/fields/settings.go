@@ -127,6 +127,11 @@ func SettingValue(path, text string) (any, error) {
 			return Labels(pairs)
 		}
 		return v, nil
+	case admin.PerMetricField:
+		if _, isObject := v.(map[string]any); isObject {
+			return v, nil
+		}
+		return PerMetric(strings.Trim(text, `"`))
 	case admin.BoolField:
 		if b, ok := usertext.Bool(text); ok {
 			return b, nil

@@ -146,6 +146,9 @@ func (t *Tenant) set(path string, line int, value *yaml.Node) (err error) {
 	case f.Type == admin.ListField:
 		t.Fields[path], err = NormalizeRelabel(value)
 		return err
+	case f.Type == admin.PerMetricField:
+		t.Fields[path], err = normalizePerMetric(path, value)
+		return err
 	case f.Type == admin.LabelsField:
 		t.Fields[path], err = normalizeLabels(path, value)
 		return err
