@@ -75,6 +75,7 @@ var parts = []struct {
 	{"growth", growth, true},
 	{"overload", overload, true},
 	{"storm", storm, true},
+	{"explosion", explosion, true},
 	{"neighbours", noisyNeighbour, true},
 	{"heal", heal, true},
 	{"rules", ruleFailover, true},
@@ -97,7 +98,7 @@ func main() {
 	flag.StringVar(&o.consistency, "reads", "", "set to local to read with ?consistency=local, which is not linearizable, so the check must fail")
 	flag.StringVar(&o.only, "only", "", "parts to run, separated by commas: "+partNames())
 	flag.IntVar(&o.limit, "limit", 5000, "limits: the active_series limit of every tenant")
-	flag.IntVar(&o.series, "series", 0, "number of series; 0 means 100,000 for backlog, growth, rules, paging, partial and packing, 300,000 for overload, 50,000 for heal, and a million for large")
+	flag.IntVar(&o.series, "series", 0, "number of series; 0 means 100,000 for backlog, growth, explosion, rules, paging, partial and packing, 300,000 for overload, 50,000 for heal, and a million for large")
 	flag.DurationVar(&o.block, "block", 6*time.Minute, "large: block duration, in which each series gets eight samples")
 	flag.DurationVar(&o.scrape, "interval", 15*time.Second, "packing: time between two samples of a series in the old blocks")
 	flag.Int64Var(&o.memory, "memory", 0, "backlog: each node's memory budget in MiB; 0 means 3,500 bytes per series, at least 256 MiB")

@@ -66,6 +66,13 @@ func limits(ctx context.Context, o options) error {
 	})
 }
 
+// explosion runs the scenario in which one metric exceeds series_per_metric.
+func explosion(ctx context.Context, o options) error {
+	return o.onEachSize(ctx, "explosion", func(ctx context.Context, r *testbed.Run) error {
+		return scenarios.Explosion(ctx, r, cmp.Or(o.series, 100_000))
+	})
+}
+
 // fencingClusters lists the cluster configurations for the fencing tests and the scenarios to run
 // on each.
 var fencingClusters = []struct {

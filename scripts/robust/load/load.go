@@ -30,6 +30,8 @@ type Config struct {
 	Series  int
 	// Labels is the number of labels per series.
 	Labels int
+	// Metric, if not empty, is the name of all series, which then need five labels. Load.Check does not count them.
+	Metric string
 	// Replica, if not empty, is the value of an additional __replica__ label.
 	Replica string
 	// PerRequest is the number of samples per request. Each belongs to a different series of the
@@ -51,11 +53,16 @@ type Config struct {
 	Value func(series, round int) float64
 }
 
-func (c Config) replicaLabel() []prompb.Label {
-	if c.Replica == "" {
-		return nil
+func (c Config) labelsOf(i int) []prompb.Label {
+	if c.Metric != "" {
+		i *= Names // consecutive series differ only in their names
 	}
-	return []prompb.Label{{Name: "__replica__", Value: c.Replica}}
+	all := SeriesLabels(i, c.Labels)
+	all[0].Value = cmp.Or(c.Metric, all[0].Value)
+	if c.Replica == "" {
+		return all
+	}
+	return slices.Insert(all, 1, prompb.Label{Name: "__replica__", Value: c.Replica})
 }
 
 // Target is a remote write receiver.
@@ -171,7 +178,7 @@ func New(c Config, targets []Target) (*Load, error) {
 	each := c.Series / len(c.Tenants)
 	for _, tenant := range c.Tenants {
 		for first := 0; first < each; first += c.PerRequest {
-			t, err := NewTemplate(tenant, From(first, min(c.PerRequest, each-first)), c.Labels, c.replicaLabel()...)
+			t, err := newTemplate(tenant, From(first, min(c.PerRequest, each-first)), c.labelsOf)
 			if err != nil {
 				return nil, err
 			}

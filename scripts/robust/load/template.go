@@ -29,10 +29,14 @@ const placeholderTime = 1 << 41
 // NewTemplate builds a request with one sample per series. Any additional labels are inserted after
 // the metric name.
 func NewTemplate(tenant string, series iter.Seq[int], labelCount int, further ...prompb.Label) (*Template, error) {
+	return newTemplate(tenant, series, func(i int) []prompb.Label { return slices.Insert(SeriesLabels(i, labelCount), 1, further...) })
+}
+
+func newTemplate(tenant string, series iter.Seq[int], labelsOf func(i int) []prompb.Label) (*Template, error) {
 	t := &Template{Tenant: tenant, value: Value}
 	for i := range series {
 		ts := prompb.TimeSeries{
-			Labels:  slices.Insert(SeriesLabels(i, labelCount), 1, further...),
+			Labels:  labelsOf(i),
 			Samples: []prompb.Sample{{Value: math.Pi, Timestamp: placeholderTime}},
 		}
 		raw, err := (&prompb.WriteRequest{Timeseries: []prompb.TimeSeries{ts}}).Marshal()

@@ -6,6 +6,7 @@
 //	changes.go      how long changes take
 //	writes.go       samples acknowledged while nodes are killed are counted afterwards
 //	limits.go       tenants exceed their series limit
+//	explosion.go    one metric exceeds its series limit
 //	growth.go       one node joins and another leaves under load
 //	storm.go        one tenant sends as fast as it can
 //	heal.go         stores miss samples and are repaired from other replicas
