@@ -2,6 +2,7 @@ package admin
 
 import (
 	"cmp"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -25,6 +26,9 @@ func tenantsWithToken(st *state.State, now int64, mustWrite bool) map[string]boo
 		}
 		return true
 	})
+	for _, id := range state.ExpandTenants(st, slices.Collect(maps.Keys(covered))) {
+		covered[id] = true
+	}
 	return covered
 }
 
@@ -44,7 +48,7 @@ func coveringTokens(st *state.State, t *clusterpb.Tenant) (tokens []*clusterpb.T
 	owners = slices.Repeat([]*clusterpb.Tenant{t}, len(tokens))
 	st.WalkTenants("", func(other *clusterpb.Tenant) bool {
 		for _, token := range other.GetTokens() {
-			if state.AlsoCovers(token, t) {
+			if other != t && state.AlsoCovers(token, t) {
 				tokens = append(tokens, token)
 				owners = append(owners, other)
 			}

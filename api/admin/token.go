@@ -29,7 +29,7 @@ type Token struct {
 	Uses     int    `json:"uses,omitempty"`
 	UsesLeft *int   `json:"uses_left,omitempty"`
 	Version  uint64 `json:"version,omitempty"`
-	// Also lists the existing tenants that a tenant token covers besides its owner.
+	// Also lists the existing tenants that a tenant token covers besides its owner, or only "*".
 	Also []string `json:"also,omitempty"`
 	// The remaining fields are also set only for tenant tokens.
 	Name string `json:"name,omitempty"`

@@ -54,7 +54,8 @@ func (m splitMetadata) inScope(id string) bool {
 
 // reachesOutside reports whether a token may write to a tenant outside the scope.
 func (m splitMetadata) reachesOutside(token *clusterpb.TenantToken) bool {
-	return state.TokenAllows(token, true) && slices.ContainsFunc(state.AlsoCovered(m.state, token), func(id string) bool { return !m.inScope(id) })
+	others := state.ExpandTenants(m.state, state.AlsoCovered(m.state, token))
+	return state.TokenAllows(token, true) && slices.ContainsFunc(others, func(id string) bool { return !m.inScope(id) })
 }
 
 // mayDescribeOthers reports whether a tenant's plain metadata may describe tenants outside the scope. It includes the

@@ -15,7 +15,7 @@ import (
 type Grant struct {
 	Owner *clusterpb.Tenant
 	Token *clusterpb.TenantToken
-	// Selected has the sorted IDs of the tenants that a read covers. It is never empty.
+	// Selected has the sorted IDs of the tenants that a read covers, among which may be state.AllTenants. It is never empty.
 	Selected []string
 }
 
@@ -34,12 +34,12 @@ func (g *Grant) Covers(t *clusterpb.Tenant) bool {
 func (g *Grant) Covered(st *state.State) []string {
 	ids := append(state.AlsoCovered(st, g.Token), g.Owner.GetId())
 	slices.Sort(ids)
-	return ids
+	return state.ExpandTenants(st, ids)
 }
 
 // Tenants returns the selected tenants that the token covers in st.
 func (g *Grant) Tenants(st *state.State) (out []*clusterpb.Tenant) {
-	for _, id := range g.Selected {
+	for _, id := range state.ExpandTenants(st, g.Selected) {
 		if t := st.Tenant(id); g.Covers(t) {
 			out = append(out, t)
 		}
@@ -76,6 +76,17 @@ func OneTenantWarnings(ctx context.Context, st *state.State) []string {
 		": name one tenant per request in the X-Scope-OrgID header"}
 }
 
+// WholeGrant returns the Grant of a read that selects all of a token's tenants.
+func WholeGrant(owner *clusterpb.Tenant, token *clusterpb.TenantToken) *Grant {
+	g := &Grant{Owner: owner, Token: token, Selected: []string{owner.GetId()}}
+	// Deleted tenants are included, because this node may not know yet that one was undeleted.
+	for _, c := range token.GetAlso() {
+		g.Selected = append(g.Selected, c.GetId())
+	}
+	slices.Sort(g.Selected)
+	return g
+}
+
 // newGrant selects the tenants in a header such as "a|b", or all of the token's tenants if the header is empty.
 func newGrant(st *state.State, owner *clusterpb.Tenant, token *clusterpb.TenantToken, header string, write bool) (*Grant, *refusal) {
 	g := &Grant{Owner: owner, Token: token, Selected: []string{owner.GetId()}}
@@ -83,12 +94,7 @@ func newGrant(st *state.State, owner *clusterpb.Tenant, token *clusterpb.TenantT
 		return g, nil
 	}
 	if header == "" {
-		// Deleted tenants are included, because this node may not know yet that one was undeleted.
-		for _, c := range token.GetAlso() {
-			g.Selected = append(g.Selected, c.GetId())
-		}
-		slices.Sort(g.Selected)
-		return g, nil
+		return WholeGrant(owner, token), nil
 	}
 	named := map[string]bool{}
 	for id := range strings.SplitSeq(header, "|") {

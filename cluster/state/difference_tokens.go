@@ -68,7 +68,7 @@ func (d *Difference) narrowedTokens(live, file *State, id string) {
 	for _, t := range restoredTokens(live, file, file.Tenant(id), false) {
 		var ids []string
 		for _, c := range t.GetAlso() {
-			if AlsoCovers(t, live.TenantWithData(c.GetId())) {
+			if CoversAll(t) || AlsoCovers(t, live.TenantWithData(c.GetId())) {
 				ids = append(ids, c.GetId())
 			}
 		}

@@ -118,6 +118,8 @@ func sharingField(specs []*clusterpb.TenantSpec, tokens []*clusterpb.TenantToken
 			return "labels"
 		case token.GetMatch() != "":
 			return "match"
+		case CoversAll(token):
+			return "also"
 		}
 	}
 	return ""

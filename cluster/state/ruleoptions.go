@@ -95,6 +95,7 @@ func checkRuleOptions(prefix string, o *clusterpb.RuleOptions) *clusterpb.Refusa
 		return Invalid(prefix+"query_offset", "%squery_offset must be at most 1h; set a longer offset in the rule group", prefix)
 	}
 	return firstRefusal(
+		checkRulesAlso(prefix+"also", o.GetAlso()),
 		checkLink(prefix+"external_url", o.GetExternalUrl()),
 		checkLink(prefix+"generator_url", o.GetGeneratorUrl()),
 		checkExternalLabels(prefix+"external_labels", o.GetExternalLabels().GetLabels()),
@@ -148,5 +149,6 @@ func ruleOptionEventFields(prefix string, o *clusterpb.RuleOptions) []eventField
 		{field: prefix + "self_service", value: textIfSet(o.SelfService, strconv.FormatBool)},
 		{field: prefix + "max_sample_wait", value: textIfSet(o.MaxSampleWaitMs, durationText)},
 		{field: prefix + "query_offset", value: textIfSet(o.QueryOffsetMs, durationText)},
+		{field: prefix + "also", list: o.GetAlso()},
 	}
 }

@@ -13,19 +13,46 @@ import (
 // maxCoveredTenants limits the tenants that a token covers besides its owner. One write may contain 1,000 tenants.
 const maxCoveredTenants = 999
 
+// AllTenants stands for all current and future tenants, as the only entry of a token's other tenants or of rules.also.
+const AllTenants = "*"
+
+// ExpandTenants returns the IDs of all existing tenants if a list has AllTenants, and otherwise the list.
+func ExpandTenants(st *State, ids []string) (expanded []string) {
+	if !slices.Contains(ids, AllTenants) {
+		return ids
+	}
+	st.WalkTenants("", func(t *clusterpb.Tenant) bool {
+		expanded = append(expanded, t.GetId())
+		return true
+	})
+	return expanded
+}
+
+// CoversAll reports whether a token, which may be nil, covers AllTenants. A restore can withdraw that with noIncarnation.
+func CoversAll(t *clusterpb.TenantToken) bool {
+	also := t.GetAlso()
+	return len(also) == 1 && also[0].GetId() == AllTenants && also[0].GetIncarnation() != noIncarnation
+}
+
 // CoversOthers reports whether a token was created for several tenants. The token may be nil.
 func CoversOthers(t *clusterpb.TenantToken) bool { return len(t.GetAlso()) > 0 }
 
 // AlsoCovers reports whether a token covers a tenant that is not its owner. Both may be nil.
 func AlsoCovers(token *clusterpb.TenantToken, t *clusterpb.Tenant) bool {
+	if CoversAll(token) {
+		return t != nil
+	}
 	i, found := slices.BinarySearchFunc(token.GetAlso(), t.GetId(), func(c *clusterpb.CoveredTenant, id string) int {
 		return strings.Compare(c.GetId(), id)
 	})
 	return found && token.GetAlso()[i].GetIncarnation() == t.GetIncarnation()
 }
 
-// AlsoCovered returns the sorted IDs of the existing tenants that a token covers besides its owner.
+// AlsoCovered returns the sorted IDs of the existing tenants that a token covers besides its owner, or only AllTenants.
 func AlsoCovered(st *State, token *clusterpb.TenantToken) (ids []string) {
+	if CoversAll(token) {
+		return []string{AllTenants}
+	}
 	for _, c := range token.GetAlso() {
 		if AlsoCovers(token, st.Tenant(c.GetId())) {
 			ids = append(ids, c.GetId())
@@ -55,7 +82,11 @@ func bindCovered(e *edit, owner string, token *clusterpb.TenantToken) (bound []*
 		ids = append(ids, c.GetId())
 	}
 	slices.Sort(ids)
-	for _, id := range slices.Compact(ids) {
+	ids = slices.Compact(ids)
+	if slices.Contains(ids, AllTenants) && e.next.Supports(SharedTenants) {
+		return []*clusterpb.CoveredTenant{{Id: AllTenants}}, checkAllStandsAlone("also", ids)
+	}
+	for _, id := range ids {
 		if r := checkTenantID("also", id); r != nil {
 			return nil, r
 		}
@@ -68,6 +99,14 @@ func bindCovered(e *edit, owner string, token *clusterpb.TenantToken) (bound []*
 		}
 	}
 	return bound, nil
+}
+
+// checkAllStandsAlone validates a list that contains AllTenants.
+func checkAllStandsAlone(field string, ids []string) *clusterpb.Refusal {
+	if len(ids) > 1 {
+		return Invalid(field, "%s: * covers all tenants: omit the other IDs", field)
+	}
+	return nil
 }
 
 // checkWritesOnlyForItself refuses to delete or suspend a tenant if senders would then drop other tenants' samples.
@@ -92,6 +131,7 @@ const (
 
 // restoredTokens returns the tokens of a snapshot's tenant for a RestoreState command. A restored token covers the
 // tenants that are restored together with it and, unless keepAccess is set, the tenants that are still the same.
+// keepAccess also withdraws AllTenants.
 func restoredTokens(live, file *State, t *clusterpb.Tenant, keepAccess bool) []*clusterpb.TenantToken {
 	tokens := slices.Clone(t.GetTokens())
 	for i, token := range t.GetTokens() {
@@ -106,6 +146,7 @@ func restoredTokens(live, file *State, t *clusterpb.Tenant, keepAccess bool) []*
 		for _, c := range tokens[i].GetAlso() {
 			was := file.TenantWithData(c.GetId())
 			switch {
+			case CoversAll(token) && !keepAccess:
 			case !AlsoCovers(token, was):
 				c.Incarnation = noIncarnation
 			case recreates(live, file, c.GetId()):

@@ -90,7 +90,7 @@ func TestATokenWritesOnlyForItsTenants(t *testing.T) {
 
 		require.Contains(t, b.messagesOf(1, "tenant", "token", "create", "a", "--also", "typo"), "there is no tenant typo")
 		b.messagesOf(2, "tenant", "token", "create", "a", "--also", "")
-		b.messagesOf(2, "tenant", "token", "create", "a", "--also", "*")
+		b.messagesOf(2, "tenant", "token", "create", "a", "--also", "*,b")
 		b.messagesOf(2, "tenant", "token", "create", "a", "--also", "b", "--access", "rules")
 	})
 }

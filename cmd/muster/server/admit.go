@@ -64,8 +64,12 @@ func errOtherTenant(tenant string) error {
 // checkTenant authorizes a write against one snapshot of the control state. The grant may be nil.
 func checkTenant(st *state.State, grant *tenancy.Grant, from, id string) error {
 	if grant != nil && !grant.Covers(st.Tenant(id)) {
-		return fmt.Errorf("%w: token %s of tenant %s does not cover tenant %s; create a token that has it in --also",
-			ingest.ErrTenantRefused, grant.Token.GetId(), grant.Owner.GetId(), state.Quote(id))
+		remedy := "create a token that has it in --also"
+		if state.CoversAll(grant.Token) {
+			remedy = "that tenant does not exist: create it, or correct the series' label"
+		}
+		return fmt.Errorf("%w: token %s of tenant %s does not cover tenant %s; %s",
+			ingest.ErrTenantRefused, grant.Token.GetId(), grant.Owner.GetId(), state.Quote(id), remedy)
 	}
 	if grant != nil && from != id && from != grant.Owner.GetId() {
 		return fmt.Errorf("%w: the tenant header restricts the request to tenant %s; remove the header", ingest.ErrTenantRefused, from)
