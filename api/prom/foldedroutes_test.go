@@ -16,7 +16,7 @@ import (
 func TestARuleIsFoldedOnTheMembers(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b, _ := newFoldingCluster(t, 3)
-		requireRuleValue(t, RuleReads{b.members[0].api}, "sum(m)", 7800)
+		requireRuleValue(t, RuleReads{API: b.members[0].api}, "sum(m)", 7800)
 		require.Equal(t, 1.0, testutil.ToFloat64(b.members[0].api.metrics.memberFolds))
 	})
 }

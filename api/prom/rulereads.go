@@ -21,18 +21,21 @@ import (
 
 // RuleReads implements ruler.Reader. The ruler obtains one read point for all queries of a group, and has its own
 // concurrency limit. Memory is shared with other queries.
-type RuleReads struct{ API *API }
+type RuleReads struct {
+	API      *API
+	isResult func(metric string) bool // nil unless the reads include the tenants in rules.also
+}
 
 // Instant implements ruler.Reader. An incomplete result fails only its rule if it remains incomplete while the
 // tenant's recent samples are readable.
 func (r RuleReads) Instant(ctx context.Context, tenant, text string, at time.Time, unwritten ruler.Unwritten) (promql.Vector, string, error) {
 	evaluate := func(a *API, ctx context.Context, q *query, req *http.Request) (*response, error) {
 		return a.evaluate(ctx, q, req, func(engine promql.QueryEngine, from storage.Queryable, opts promql.QueryOpts, text string) (promql.Query, error) {
-			return engine.NewInstantQuery(ctx, unwritten.AddTo(from, q.strategy.reduce), opts, text, at)
+			return engine.NewInstantQuery(ctx, unwritten.AddTo(from, q.strategy.reduce, q.scope.readsStoredLabels), opts, text, at)
 		})
 	}
 	for retried := false; ; retried = true {
-		out, v, err := r.run(ctx, scope{tenant: tenant}, evaluate, url.Values{"query": {text}})
+		out, v, err := r.run(ctx, r.scopeOf(tenant), evaluate, url.Values{"query": {text}})
 		if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) { // the query may have waited for frozen members
 			err = cmp.Or(r.CheckRecent(context.WithoutCancel(ctx), tenant, at), err)
 		}
@@ -62,7 +65,8 @@ func (r RuleReads) Instant(ctx context.Context, tenant, text string, at time.Tim
 // CheckRecent implements ruler.Reader.
 func (r RuleReads) CheckRecent(ctx context.Context, tenant string, at time.Time) error {
 	none := labels.MustNewMatcher(labels.MatchEqual, model.MetricNameLabel, "muster:no_such_series")
-	return r.Select(ctx, tenant, at.Add(-ruler.MaxCatchUp).UnixMilli(), at.UnixMilli(), func(storage.Series) error { return nil }, none)
+	own := RuleReads{API: r.API} // another tenant's outage fails only the rules that select it
+	return own.Select(ctx, tenant, at.Add(-ruler.MaxCatchUp).UnixMilli(), at.UnixMilli(), func(storage.Series) error { return nil }, none)
 }
 
 // Select implements ruler.Reader.
@@ -80,7 +84,9 @@ func (r RuleReads) Select(ctx context.Context, tenant string, mint, maxt int64, 
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.API.limits().Timeout)
 	defer cancel()
-	out, v, err := r.run(ctx, scope{tenant: tenant, membersOnly: true}, read, url.Values{})
+	s := r.scopeOf(tenant)
+	s.membersOnly = true
+	out, v, err := r.run(ctx, s, read, url.Values{})
 	if err != nil && ctx.Err() != nil || errors.Is(err, budget.ErrGateFull) {
 		return fmt.Errorf("%w: %w", ruler.ErrUnavailable, err)
 	}

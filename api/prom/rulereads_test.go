@@ -24,7 +24,7 @@ import (
 func newRuleReads(t *testing.T, change ...func(*Config)) (*testCluster, RuleReads) {
 	b := newTestCluster(t, 3, 3, change...)
 	load(b, b.AddTenant("a"))
-	return b, RuleReads{b.members[0].api}
+	return b, RuleReads{API: b.members[0].api}
 }
 
 // requireRuleValue requires a result with one sample, and returns its warning.
@@ -142,7 +142,7 @@ func TestRuleReadsDoNotRetryABucketOutage(t *testing.T) {
 		b.write(b.AddTenant("a"), labels.FromStrings("__name__", "m"), sample{ms(time.Minute), 1})
 		g.Stop()
 		b.bucket.Now = func() time.Time { return base.Add(time.Hour) }
-		r := RuleReads{b.members[0].api}
+		r := RuleReads{API: b.members[0].api}
 		requireRuleFailure(t, r, countAll)
 		requireRuleValue(t, r, "m", 1)
 		require.Len(t, firstStored(t, r, "m"), 1)
@@ -152,7 +152,7 @@ func TestRuleReadsDoNotRetryABucketOutage(t *testing.T) {
 func TestRuleReadsAreRetriedIfDashboardsFillTheMemoryQueue(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		const large = "max_over_time(vector(1)[200s:1ms])"
-		r := RuleReads{newWideCluster(t, 1).members[0].api}
+		r := RuleReads{API: newWideCluster(t, 1).members[0].api}
 		memory := r.API.cfg.Memory
 		requireRuleValue(t, r, large, 1)
 		occupy(t, memory, "a")

@@ -21,6 +21,8 @@ type scope struct {
 	membersOnly bool
 	// forRule is true if the caller has passed its own concurrency limit and obtained a read point.
 	forRule bool
+	// isResult reports whether the tenant's rules write a metric. It is nil unless a rule reads several tenants.
+	isResult func(metric string) bool
 	// forCopy is true if the request has CopyHeader.
 	forCopy bool
 	// tenantLabel is the parameter tenant_label of a request with CopyHeader: labelAdded, labelOmitted or "".
@@ -75,7 +77,7 @@ func (s scope) primary() string {
 
 // configured returns the IDs of the tenants whose settings apply to the query. The ID "" stands for the defaults.
 func (s scope) configured(st *state.State) (ids []string) {
-	if s.grant == nil {
+	if s.grant == nil || s.forRule {
 		return []string{s.tenant}
 	}
 	for _, t := range s.tenants(st) {

@@ -40,7 +40,7 @@ func TestARunningQueryStopsWaitingForASlowMember(t *testing.T) {
 		b.members[1].write(b.AddTenant("a"), labels.FromStrings("__name__", "m"), sample{ms(0), 7})
 		b.members[2].Stop()
 		b.members[2].serve(hungReader{})
-		require.Empty(t, requireRuleValue(t, RuleReads{b.members[0].api}, "m", 7))
+		require.Empty(t, requireRuleValue(t, RuleReads{API: b.members[0].api}, "m", 7))
 		require.Less(t, time.Since(began), 2*time.Second)
 	})
 }
@@ -53,7 +53,7 @@ func TestASlowMemberStillVotesOnAConflict(t *testing.T) {
 			for i, m := range b.members {
 				m.write(key, labels.FromStrings("__name__", "m"), sample{ms(0), values[i]})
 			}
-			require.Empty(t, requireRuleValue(t, RuleReads{b.members[0].api}, "m", values[2]))
+			require.Empty(t, requireRuleValue(t, RuleReads{API: b.members[0].api}, "m", values[2]))
 		})
 	}
 }

@@ -74,7 +74,7 @@ func (q *querier) newSummarisedSelect(ctx context.Context, h *storage.SelectHint
 	if !ok {
 		return nil
 	}
-	if q.scope.addsTenantLabel() {
+	if !q.scope.readsStoredLabels(ms) {
 		_, chosen := splitTenant(ms, q.state.Settings().GetTenantLabel())
 		if len(q.tenants(chosen)) > maxSummarisedTenants {
 			return nil

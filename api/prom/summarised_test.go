@@ -208,7 +208,7 @@ func TestARuleUsesSummariesUnlessItReadsUnwrittenResults(t *testing.T) {
 		b, _ := newSummaryCluster(t)
 		m := b.members[0]
 		count := func(unwritten ruler.Unwritten) float64 {
-			result, _, err := RuleReads{m.api}.Instant(t.Context(), "a", "count_over_time(m[10h])", base, unwritten)
+			result, _, err := RuleReads{API: m.api}.Instant(t.Context(), "a", "count_over_time(m[10h])", base, unwritten)
 			require.NoError(t, err)
 			require.Len(t, result, 1)
 			return result[0].F

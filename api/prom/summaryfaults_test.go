@@ -95,7 +95,7 @@ func TestARuleWithoutMemoryForSummariesStillReadsUnwrittenResults(t *testing.T) 
 		m.leaveNoMemoryForSummaries((*API).instant, instant(expr))
 		unwritten := ruler.Unwritten{{promql.Sample{Metric: labels.FromStrings("__name__", "recorded"), T: ms(0), F: 1000}}}
 		for _, function := range []string{"present_over_time", "count_over_time"} { // only the second uses summaries
-			result, _, err := RuleReads{m.api}.Instant(t.Context(), "a", strings.Replace(expr, "count_over_time", function, 1), base, unwritten)
+			result, _, err := RuleReads{API: m.api}.Instant(t.Context(), "a", strings.Replace(expr, "count_over_time", function, 1), base, unwritten)
 			require.NoError(t, err, function)
 			require.Len(t, result, 1)
 		}

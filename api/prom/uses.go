@@ -9,15 +9,19 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// noteSelector records that a client has asked for a selector. Rules are not recorded, because their files show their reads.
+// noteSelector records that a client has asked for a selector. A rule is recorded only in other tenants than its own,
+// whose rule files show their reads.
 func (q *query) noteSelector(ms []*labels.Matcher) {
 	uses := q.api.cfg.MetricUses
 	switch s := q.scope; {
-	case s.forRule || s.forCopy:
+	case s.forCopy || s.forRule && s.readsStoredLabels(ms):
 	case s.all:
 		uses.Note(tsdb.Key{}, ms)
 	default:
 		for _, t := range s.tenants(q.state) {
+			if s.forRule && t.GetId() == s.tenant {
+				continue
+			}
 			if s.grant == nil || allowsTenant(q.state, ms, t.GetId()) {
 				uses.Note(tsdb.Key{Tenant: t.GetId(), Incarnation: t.GetIncarnation()}, ms)
 			}
@@ -37,7 +41,7 @@ func allowsTenant(st *state.State, ms []*labels.Matcher, id string) bool {
 
 // noteExpression records the selectors of an expression.
 func (q *query) noteExpression(expr parser.Expr) {
-	if q.scope.forRule || q.api.cfg.MetricUses == nil {
+	if q.scope.forRule && q.scope.grant == nil || q.api.cfg.MetricUses == nil {
 		return
 	}
 	parser.Inspect(expr, func(node parser.Node, _ []parser.Node) error {

@@ -319,7 +319,7 @@ func (b *bed) Instant(ctx context.Context, tenant, query string, at time.Time, u
 		return nil, "", err
 	}
 	s := b.stores[tenant]
-	result, err := rules.EngineQueryFunc(s.engine, unwritten.AddTo(s.db, false))(ctx, query, at)
+	result, err := rules.EngineQueryFunc(s.engine, unwritten.AddTo(s.db, false, func([]*labels.Matcher) bool { return true }))(ctx, query, at)
 	return result, "", err
 }
 
@@ -329,6 +329,9 @@ func (b *bed) Select(ctx context.Context, tenant string, mint, maxt int64, visit
 	}
 	return b.stores[tenant].visit(mint, maxt, visit, ms...)
 }
+
+// WithAlso ignores the other tenants' series, which package prom adds.
+func (b *bed) WithAlso(func(string) bool) Reader { return b }
 
 func (b *bed) CheckRecent(ctx context.Context, tenant string, _ time.Time) error {
 	return b.enter(call{ctx: ctx, kind: "check", tenant: tenant})

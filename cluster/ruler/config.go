@@ -32,6 +32,9 @@ type Reader interface {
 	Select(ctx context.Context, tenant string, mint, maxt int64, visit func(storage.Series) error, ms ...*labels.Matcher) error
 	// CheckRecent returns an error while samples of the hour before the given time are unavailable.
 	CheckRecent(ctx context.Context, tenant string, at time.Time) error
+	// WithAlso returns a Reader whose Instant and Select also read the tenants in rules.also, and add the tenant label.
+	// A selector whose metric name satisfies isResult still reads only the tenant itself, with its stored labels.
+	WithAlso(isResult func(metric string) bool) Reader
 }
 
 // Config configures a Ruler.

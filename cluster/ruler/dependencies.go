@@ -154,6 +154,15 @@ func (d *dependencies) isResult(series labels.Labels) bool {
 			return true
 		}
 	}
+	return isStateMetric(name)
+}
+
+// writes reports whether the tenant's rules or groups write a metric.
+func (d *dependencies) writes(name string) bool {
+	return d.recordings[name] != nil || isStateMetric(name)
+}
+
+func isStateMetric(name string) bool {
 	return slices.Contains([]string{alertsMetric, forStateMetric, CheckpointMetric, PartialCheckpointMetric}, name)
 }
 

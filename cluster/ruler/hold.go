@@ -52,10 +52,6 @@ func (w *worker) outstandingSince(at time.Time, delay time.Duration) (since time
 	return since
 }
 
-func (w *worker) arrivals() arrivals.Status {
-	return w.cfg.Arrivals.Of(w.key.Tenant, w.key.Incarnation)
-}
-
 func (w *worker) maxSampleWait() time.Duration {
 	st := w.cfg.State()
 	return st.RuleOptions(st.Tenant(w.key.Tenant)).MaxSampleWait
@@ -166,7 +162,7 @@ func (e *evaluation) findExcepted(ctx context.Context) map[uint64]bool {
 	if core == whole {
 		return nil
 	}
-	samples, _, _ := e.cfg.Reader.Instant(ctx, e.key.Tenant, core.String(), e.step.sampleTime, e.outbox.unwritten()) // in doubt, results are held
+	samples, _, _ := e.inputReader().Instant(ctx, e.key.Tenant, core.String(), e.step.sampleTime, e.outbox.unwritten()) // in doubt, results are held
 	return hashesOf(samples)
 }
 
@@ -189,7 +185,7 @@ func (e *evaluation) lookBack(ctx context.Context, at time.Time) (hashes map[uin
 	if time.Since(e.began) > maxSearch {
 		return nil, false
 	}
-	samples, _, err := e.cfg.Reader.Instant(ctx, e.key.Tenant, e.rule.spec.Expr, at, e.outbox.unwritten())
+	samples, _, err := e.inputReader().Instant(ctx, e.key.Tenant, e.rule.spec.Expr, at, e.outbox.unwritten())
 	if err != nil {
 		return nil, false
 	}

@@ -73,7 +73,7 @@ func (w *worker) eachExpected(ctx context.Context, x expectation, s selector, vi
 	if x.at.Before(from) {
 		return nil
 	}
-	return w.cfg.Reader.Select(ctx, w.key.Tenant, from.UnixMilli(), x.at.UnixMilli(), func(series storage.Series) error {
+	return w.inputReader().Select(ctx, w.key.Tenant, from.UnixMilli(), x.at.UnixMilli(), func(series storage.Series) error {
 		last, err := x.lacksAfter(series, s.inRange)
 		visit(series.Labels(), last)
 		return err

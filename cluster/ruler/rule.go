@@ -202,7 +202,7 @@ func (e *evaluation) query(ctx context.Context, text string, at time.Time) (prom
 	if result, known := e.results[key]; known {
 		return result, nil
 	}
-	result, warning, err := e.cfg.Reader.Instant(ctx, e.key.Tenant, text, at, e.outbox.unwritten())
+	result, warning, err := e.inputReader().Instant(ctx, e.key.Tenant, text, at, e.outbox.unwritten())
 	if err != nil {
 		return nil, err
 	}

@@ -36,9 +36,10 @@ type Ruler struct {
 type tenantCache struct {
 	failedAt atomic.Pointer[time.Time] // time of the last failure that a worker has retried
 	targets  atomic.Pointer[seriesCheck]
+	arrivals atomic.Pointer[sharedArrivals]
 
 	mu           sync.Mutex
-	dependencies *dependencies // built on demand, because only incidents need them
+	dependencies *dependencies // built on demand, because only incidents and rules.also need them
 }
 
 // New returns a Ruler that does nothing until Run is called.

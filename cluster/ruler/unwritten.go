@@ -18,15 +18,15 @@ var errReduced = errors.New("the query is too large to include results that are 
 // same timestamp.
 type Unwritten []promql.Vector
 
-// AddTo returns a Queryable that also has the unwritten samples. If the storage reduces its series before it returns
-// them, a selector that matches such samples fails.
-func (u Unwritten) AddTo(stored storage.Queryable, reduces bool) storage.Queryable {
+// AddTo returns a Queryable that adds the unwritten samples to the selectors for which appliesTo is true. If the storage
+// reduces its series before it returns them, a selector that matches such samples fails.
+func (u Unwritten) AddTo(stored storage.Queryable, reduces bool, appliesTo func([]*labels.Matcher) bool) storage.Queryable {
 	if len(u) == 0 {
 		return stored
 	}
 	return storage.QueryableFunc(func(mint, maxt int64) (storage.Querier, error) {
 		q, err := stored.Querier(mint, maxt)
-		return unwrittenQuerier{q, u, reduces}, err
+		return unwrittenQuerier{q, u, reduces, appliesTo}, err
 	})
 }
 
@@ -34,12 +34,13 @@ type unwrittenQuerier struct {
 	storage.Querier
 	unwritten Unwritten
 	reduces   bool
+	appliesTo func([]*labels.Matcher) bool
 }
 
 func (q unwrittenQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
 	series := q.unwritten.selectSeries(hints.Start, hints.End, ms)
 	switch {
-	case len(series) == 0:
+	case len(series) == 0 || !q.appliesTo(ms):
 		return q.Querier.Select(ctx, sorted, hints, ms...)
 	case q.reduces:
 		return storage.ErrSeriesSet(errReduced)

@@ -182,7 +182,7 @@ func (w *worker) readWatermark(ctx context.Context, all *watermarks, m *watermar
 	newest := w.arrivals().Newest
 	until := model.Latest
 	doubtful := map[sampleID]time.Time{}
-	err := w.cfg.Reader.Select(ctx, w.key.Tenant, int64(doubtfulFrom.Add(-2*lookback)), now.UnixMilli(), func(series storage.Series) error {
+	err := w.inputReader().Select(ctx, w.key.Tenant, int64(doubtfulFrom.Add(-2*lookback)), now.UnixMilli(), func(series storage.Series) error {
 		if all.dependencies.isResult(series.Labels()) != m.ofResults {
 			return nil
 		}
