@@ -17,6 +17,7 @@ type rulesObject struct {
 	SelfService    *bool             `json:"self_service,omitempty"`
 	MaxSampleWait  *duration         `json:"max_sample_wait,omitempty"`
 	QueryOffset    *duration         `json:"query_offset,omitempty"`
+	Also           []string          `json:"also,omitempty"`
 }
 
 func rulesOf(o *clusterpb.RuleOptions) *rulesObject {
@@ -26,6 +27,7 @@ func rulesOf(o *clusterpb.RuleOptions) *rulesObject {
 	out := &rulesObject{Alertmanager: o.Alertmanager, ExternalURL: o.ExternalUrl, GeneratorURL: o.GeneratorUrl, SelfService: o.SelfService}
 	out.MaxSampleWait = durationOrNil(o.MaxSampleWaitMs)
 	out.QueryOffset = durationOrNil(o.QueryOffsetMs)
+	out.Also = o.GetAlso()
 	if o.GetExternalLabels() != nil {
 		out.ExternalLabels = map[string]string{}
 		for _, l := range o.GetExternalLabels().GetLabels() {
@@ -46,6 +48,7 @@ func (o *rulesObject) options(prefix string) (*clusterpb.RuleOptions, error) {
 	}
 	out := &clusterpb.RuleOptions{Alertmanager: o.Alertmanager, ExternalUrl: o.ExternalURL, GeneratorUrl: o.GeneratorURL, SelfService: o.SelfService}
 	out.MaxSampleWaitMs = wait
+	out.Also = slices.Compact(slices.Sorted(slices.Values(o.Also)))
 	if out.QueryOffsetMs, err = o.QueryOffset.milliseconds(prefix + "query_offset"); err != nil {
 		return nil, err
 	}

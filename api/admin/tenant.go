@@ -303,7 +303,7 @@ func (a *tenantAPI) putTenant(r *http.Request) (change, error) {
 	}
 	cmd := &clusterpb.Command{Change: &clusterpb.Command_PutTenant{PutTenant: put}}
 	warn := func(st, next *state.State) []string {
-		return append(a.tenantWarnings(next, id, o), a.perMetricWarnings(r.Context(), st, next, id)...)
+		return slices.Concat(a.tenantWarnings(next, id, o), a.perMetricWarnings(r.Context(), st, next, id), rulesAlsoWarnings(st, next, id))
 	}
 	return change{command: cmd, current: showTenant(id), answer: a.putAnswer(r, cmd, id, warn)}, nil
 }

@@ -125,7 +125,7 @@ func (a *api) settingsWarnings(st, next *state.State, o settingsObject) []string
 		w.subject = "tenant_defaults."
 		a.checkSpec(&w, *o.TenantDefaults, next.TenantConfig(nil))
 	}
-	return w.lines
+	return append(w.lines, defaultSelfServiceWarnings(st, next)...)
 }
 
 // senderWarnings names the tenants whose current senders the settings of next would refuse, and the series that they

@@ -226,7 +226,8 @@ func (e effects) addSplit(next *state.State, w tenancy.CurrentWriter, targets []
 	if len(next.TenantConfig(own).Relabel.GetRules()) > 0 {
 		e.add(w, "get the relabel rules of the tenant in the label "+label+" instead, and values that the current rules remove were not checked")
 	}
-	if len(targets) > 0 && len(next.RuleFiles(w.Tenant)) > 0 {
+	unread := slices.ContainsFunc(targets, func(id string) bool { return !state.RulesRead(own, id) })
+	if unread && len(next.RuleFiles(w.Tenant)) > 0 {
 		e.add(w, "write series to other tenants, where their tenant's recording and alerting rules cannot read them")
 	}
 }

@@ -10,6 +10,9 @@ import (
 // TenantLabelWarnings names the rules in valid files whose selectors require the tenant label, which only queries of
 // several tenants add. isStored reports whether the tenant's series have a label of that name themselves.
 func TenantLabelWarnings(st *state.State, tenant string, files []*clusterpb.RuleFile, isStored func(label string) bool) []string {
+	if len(state.RulesAlso(st.Tenant(tenant))) > 0 {
+		return nil
+	}
 	label := st.Settings().GetTenantLabel()
 	if label == st.Settings().GetSplitTenantLabel() || relabelSets(st, tenant, label) { // SplitLabelWarnings covers the former
 		return nil
@@ -21,7 +24,7 @@ func TenantLabelWarnings(st *state.State, tenant string, files []*clusterpb.Rule
 			return nil
 		}
 		all.add(f.GetNamespace(), uses.required, fmt.Sprintf("a rule reads only its own tenant, whose series do not have the label %s, so these rules select nothing", label),
-			"remove the label from the selectors, and apply the rules to each tenant")
+			"run `muster tenant set "+tenant+" --rules-also TENANTS`, or remove the label from the selectors")
 	}
 	if len(all) == 0 || isStored(label) {
 		return nil

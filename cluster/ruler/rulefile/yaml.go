@@ -131,8 +131,8 @@ func (p Position) decodeField(into targets) func(key, value *yaml.Node) error {
 	return func(key, value *yaml.Node) error {
 		target, known := into[key.Value]
 		if !known && key.Value == "source_tenants" {
-			return p.errorf(key, "source_tenants is not supported, because a rule reads only its own tenant: remove the field and apply the group "+
-				"to each tenant, or evaluate it in Grafana or a Thanos Ruler with a token that covers the tenants (`muster tenant token create --also`)")
+			return p.errorf(key, "source_tenants is not supported, because a group cannot choose its tenants: remove the field, and let an operator "+
+				"list them in the tenant field rules.also (`muster tenant set ID --rules-also TENANTS`)")
 		}
 		if !known {
 			return p.errorf(key, "unknown field %.64q: want %s", key.Value, strings.Join(slices.Sorted(maps.Keys(into)), ", "))

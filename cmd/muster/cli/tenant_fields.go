@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cmd/muster/cli/fields"
 )
 
@@ -21,7 +22,7 @@ func editableTenantFields() []admin.Field {
 // TenantFlag returns the name of the flag that sets a tenant field: active-series for
 // limits.active_series, ha-failover for ha.failover, and ha for ha.enabled.
 func TenantFlag(f admin.Field) string {
-	if strings.HasPrefix(f.Path, "ha.") {
+	if strings.HasPrefix(f.Path, "ha.") || f.Path == state.RulesAlsoField {
 		return strings.NewReplacer(".enabled", "", ".", "-", "_", "-").Replace(f.Path)
 	}
 	return strings.ReplaceAll(f.Path[strings.LastIndexByte(f.Path, '.')+1:], "_", "-")
@@ -88,7 +89,7 @@ func tenantFromFlags(c *cli.Context) (map[string]any, error) {
 		value := c.Value(flag)
 		switch f.Type {
 		case admin.NamesField:
-			value = fields.Distinct(fields.Names(flagText(c, flag)))
+			value = fields.AsServed(f.Path, fields.Distinct(fields.Names(flagText(c, flag))))
 		case admin.LabelsField, admin.PerMetricField:
 			parse := fields.Labels
 			if f.Type == admin.PerMetricField {

@@ -101,7 +101,7 @@ func TestTheWordDefaultResetsEveryTenantField(t *testing.T) {
 				require.Equal(t, f.Default, b.shownFields("tenant", "show", "a")[shown], f.Path)
 			}
 			switch f.Path {
-			case "state", "series_retention": // tenant_defaults has neither field
+			case "state", "series_retention", "rules.also": // tenant_defaults has none of these fields
 			case "durability": // its default is stored in the settings
 				b.cli(0, "settings", "set", setting+"=write")
 				require.Equal(t, "write", b.shownFields("settings", "show")[setting])

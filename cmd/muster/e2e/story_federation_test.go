@@ -34,6 +34,6 @@ func TestResponsesExplainWhatReplacesTenantFederation(t *testing.T) {
 		require.NoError(t, os.WriteFile(file, []byte(`groups: [{name: g, source_tenants: [a, b], rules: [{record: r, expr: m}]}]`), 0o600))
 		_, messages, code := b.try(0, "rules", "apply", "--tenant", "a", file)
 		require.NotZero(t, code)
-		require.Contains(t, messages, "a rule reads only its own tenant")
+		require.Contains(t, messages, "the tenant field rules.also")
 	})
 }

@@ -157,7 +157,10 @@ func (t *Tenant) set(path string, line int, value *yaml.Node) (err error) {
 		if value.Kind != yaml.ScalarNode && value.Decode(&names) != nil {
 			return fmt.Errorf("line %d: %s: want a list of names", line, path)
 		}
-		text, _ := json.Marshal(names) // marshalling strings cannot fail
+		if len(names) == 0 && path == state.RulesAlsoField { // the server omits an empty list
+			return nil
+		}
+		text, _ := json.Marshal(AsServed(path, names)) // marshalling strings cannot fail
 		t.Fields[path] = string(text)
 		return nil
 	case value.Kind != yaml.ScalarNode:
