@@ -6,6 +6,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/tsdb/vote"
 )
 
 // Voters describes the replicas of one epoch in a poll.
@@ -40,6 +41,19 @@ func VotersOf(parts []Part, series ring.Key, t int64, counted []ring.Store) (all
 		all = append(all, v)
 	}
 	return all
+}
+
+// Recount counts a poll again, with its epochs. It returns the most absent replicas of one epoch, and whether any may
+// still respond.
+func Recount(st *state.State, p *vote.Poll, epochs []Voters, nodesOf func([]ring.Store) uint32) (absent int, silent bool) {
+	p.Quorum = LowestQuorum(st)
+	for _, e := range epochs {
+		p.Epochs = append(p.Epochs, vote.Epoch{Replicas: nodesOf(e.Replicas), Absent: e.Absent, Quorum: e.Quorum})
+		absent = max(absent, e.Absent)
+		silent = silent || e.IsSilent
+	}
+	p.Count()
+	return absent, silent
 }
 
 // LowestQuorum returns the lowest write quorum above one among the rings, or 0.

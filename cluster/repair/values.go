@@ -49,7 +49,7 @@ func (d dispute) add(series uint64, t int64) {
 type conflict struct {
 	*diff.Conflict
 	stores []ring.Store // the store of each series set
-	absent int          // the highest coverage.Voters.Absent
+	absent int          // see coverage.Recount
 	silent bool
 }
 
@@ -60,15 +60,9 @@ func (c conflict) storesOf(nodes uint32) (stores []ring.Store) {
 	return stores
 }
 
-// recount counts the poll again, with its epochs.
-func (c *conflict) recount(epochs []coverage.Voters) {
-	for _, e := range epochs {
-		replicas := c.Nodes(func(set int) bool { return slices.Contains(e.Replicas, c.stores[set]) })
-		c.Epochs = append(c.Epochs, vote.Epoch{Replicas: replicas, Absent: e.Absent, Quorum: e.Quorum})
-		c.absent = max(c.absent, e.Absent)
-		c.silent = c.silent || e.IsSilent
-	}
-	c.Count()
+// nodesOf returns the nodes in the poll that have one of the stores.
+func (c conflict) nodesOf(stores []ring.Store) uint32 {
+	return c.Nodes(func(set int) bool { return slices.Contains(stores, c.stores[set]) })
 }
 
 // poll reads the disputed series from every member that may have them, and calls each for every local
@@ -120,8 +114,8 @@ func (f *windowFetch) poll(ctx context.Context, d dispute, each func(conflict) e
 		if !inSlots(hash) { // the hash filter does not apply to the head
 			return nil
 		}
-		c.Quorum = coverage.LowestQuorum(st)
-		c.recount(coverage.VotersOf(parts, ring.KeyOf(ring.TenantHash(d.key.Tenant), hash), c.Time, c.storesOf(c.Voters()|c.Abstainers())))
+		epochs := coverage.VotersOf(parts, ring.KeyOf(ring.TenantHash(d.key.Tenant), hash), c.Time, c.storesOf(c.Voters()|c.Abstainers()))
+		c.absent, c.silent = coverage.Recount(st, &c.Poll, epochs, c.nodesOf)
 		return each(c)
 	})
 }
