@@ -45,3 +45,24 @@ func TestARuleReadsItsOwnResultsOnlyInItsTenant(t *testing.T) {
 		}
 	})
 }
+
+func TestAnUnreadableTenantFailsOnlyTheRulesThatSelectIt(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3, 3)
+		b.Apply(&clusterpb.PutRing{Name: "single", Tenants: []string{"frail"}, ReplicationFactor: 1, Slots: 16})
+		b.AddTenant("frail")
+		b.AddTenant("ops")
+		load(b, b.AddTenant("a"))
+		b.setRulesAlso("ops", "a", "frail", "missing")
+		b.members[2].Stop()
+		r := RuleReads{API: b.members[0].api}.WithAlso(func(string) bool { return false })
+		require.NoError(t, r.CheckRecent(t.Context(), "ops", base))
+
+		_, _, err := r.Instant(t.Context(), "ops", "m", base, nil)
+		require.Error(t, err)
+		require.NotErrorIs(t, err, ruler.ErrUnavailable, "the group's other rules would wait")
+		result, _, err := r.Instant(t.Context(), "ops", `m{tenant_id="a"}`, base, nil)
+		require.NoError(t, err)
+		require.Len(t, result, 40)
+	})
+}
