@@ -6,23 +6,19 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
-	"github.com/muster-metrics/muster/tsdb/vote"
 )
 
-// Voters describes the replicas of one epoch in a poll.
+// Voters describes the replicas of one epoch in a poll, like a vote.Epoch.
 type Voters struct {
-	Replicas []ring.Store
-	// Quorum is the write quorum, or 0 if it is unknown.
-	Quorum int
-	// Absent counts the replicas that may have acknowledged a value that the poll has not seen.
-	Absent int
-	// IsSilent is true if one of these may still respond.
-	IsSilent bool
+	Replicas uint32
+	// Absent counts the replicas that may have acknowledged a value that the poll has not seen. Quorum is 0 if it is unknown.
+	Absent, Quorum int
 }
 
-// VotersOf returns the Voters of each epoch that can have stored a series' sample. The parts come from Judge, and counted
-// lists the stores that the poll has accounted for.
-func VotersOf(parts []Part, series ring.Key, t int64, counted []ring.Store) (all []Voters) {
+// VotersOf returns the Voters of each epoch that can have stored a series' sample, and whether an absent replica may still
+// respond. The parts come from Judge, counted lists the stores that the poll has accounted for, and bitOf returns a store's
+// bit in the poll, or 0.
+func VotersOf(parts []Part, series ring.Key, t int64, counted []ring.Store, bitOf func(ring.Store) uint32) (all []Voters, silent bool) {
 	for _, p := range parts {
 		if !p.includes(series, t) {
 			continue
@@ -32,28 +28,15 @@ func VotersOf(parts []Part, series ring.Key, t int64, counted []ring.Store) (all
 			v.Quorum = p.Span.Quorum
 		}
 		for _, r := range p.Replicas {
-			v.Replicas = append(v.Replicas, r.Store)
+			v.Replicas |= bitOf(r.Store)
 			if r.Level != Whole && !slices.Contains(counted, r.Store) {
 				v.Absent++
-				v.IsSilent = v.IsSilent || r.Level == Silent
+				silent = silent || r.Level == Silent
 			}
 		}
 		all = append(all, v)
 	}
-	return all
-}
-
-// Recount counts a poll again, with its epochs. It returns the most absent replicas of one epoch, and whether any may
-// still respond.
-func Recount(st *state.State, p *vote.Poll, epochs []Voters, nodesOf func([]ring.Store) uint32) (absent int, silent bool) {
-	p.Quorum = LowestQuorum(st)
-	for _, e := range epochs {
-		p.Epochs = append(p.Epochs, vote.Epoch{Replicas: nodesOf(e.Replicas), Absent: e.Absent, Quorum: e.Quorum})
-		absent = max(absent, e.Absent)
-		silent = silent || e.IsSilent
-	}
-	p.Count()
-	return absent, silent
+	return all, silent
 }
 
 // LowestQuorum returns the lowest write quorum above one among the rings, or 0.

@@ -49,7 +49,7 @@ func (d dispute) add(series uint64, t int64) {
 type conflict struct {
 	*diff.Conflict
 	stores []ring.Store // the store of each series set
-	absent int          // see coverage.Recount
+	absent int          // the highest coverage.Voters.Absent
 	silent bool
 }
 
@@ -60,9 +60,17 @@ func (c conflict) storesOf(nodes uint32) (stores []ring.Store) {
 	return stores
 }
 
-// nodesOf returns the nodes in the poll that have one of the stores.
-func (c conflict) nodesOf(stores []ring.Store) uint32 {
-	return c.Nodes(func(set int) bool { return slices.Contains(stores, c.stores[set]) })
+// recount counts the poll again, with the epochs of its series.
+func (c *conflict) recount(st *state.State, parts []coverage.Part, series ring.Key) {
+	bitOf := func(s ring.Store) uint32 { return c.Nodes(func(set int) bool { return c.stores[set] == s }) }
+	voters, silent := coverage.VotersOf(parts, series, c.Time, c.storesOf(c.Voters()|c.Abstainers()), bitOf)
+	var epochs []vote.Epoch
+	for _, v := range voters {
+		epochs = append(epochs, vote.Epoch(v))
+		c.absent = max(c.absent, v.Absent)
+	}
+	c.silent = silent
+	c.Recount(coverage.LowestQuorum(st), epochs)
 }
 
 // poll reads the disputed series from every member that may have them, and calls each for every local
@@ -114,8 +122,7 @@ func (f *windowFetch) poll(ctx context.Context, d dispute, each func(conflict) e
 		if !inSlots(hash) { // the hash filter does not apply to the head
 			return nil
 		}
-		epochs := coverage.VotersOf(parts, ring.KeyOf(ring.TenantHash(d.key.Tenant), hash), c.Time, c.storesOf(c.Voters()|c.Abstainers()))
-		c.absent, c.silent = coverage.Recount(st, &c.Poll, epochs, c.nodesOf)
+		c.recount(st, parts, ring.KeyOf(ring.TenantHash(d.key.Tenant), hash))
 		return each(c)
 	})
 }

@@ -114,6 +114,12 @@ func (c *Conflict) Nodes(matches func(set int) bool) (nodes uint32) {
 	return nodes
 }
 
+// Recount counts the poll again, with what vote.Poll may know about the replicas.
+func (c *Conflict) Recount(quorum int, epochs []vote.Epoch) {
+	c.Quorum, c.Epochs = quorum, epochs
+	c.Count()
+}
+
 // Decided reports whether the result stands although the given number of replicas could not vote.
 func (c *Conflict) Decided(absent int) bool {
 	return !slices.ContainsFunc(c.Values, func(v vote.Value) bool { return !v.Outvoted && v.Lead < absent })
