@@ -55,4 +55,18 @@
 // uneven without growing, such as after a join, move one at a time.
 //
 // Larger automatic shards would put a tenant on fewer nodes, but would load the nodes less evenly.
+//
+// # Why slots are committed, and belong to stores
+//
+// Other receivers compute a series' replicas from a node list, which nodes update at different times, so a write can be
+// refused, or stored where no query looks. With a table in Raft, a replica refuses only series whose slot has changed
+// since the write was routed, and a query can verify from each slot's history that it read enough replicas. A change
+// moves exactly the planned slots, and releases cannot disagree on placement, because only the leader computes it. The
+// table takes 200 KiB for 4,096 slots, and a move about 50 bytes of Raft log. A ring with few series can be unbalanced
+// by one slot.
+//
+// If an address or a name identified a replica, a node that returns with an empty disk would count towards a read
+// quorum. Slots therefore belong to stores, which are data directories with a random ID, at four bytes per replica in
+// the table. A node refuses writes addressed to another store, and every response identifies its store. A known node
+// with an empty directory can join only with --replace, which declares the old store lost.
 package ring

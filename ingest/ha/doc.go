@@ -65,4 +65,15 @@
 //     the series for five more minutes.
 //   - Samples stored from a waiting request count against samples_per_second on every retry, and other tenants' samples
 //     in the same Thanos router message count as acknowledged each time. Covered samples count against no limit.
+//
+// # Why the standby waits
+//
+// A standby's samples get 503 until they are covered or the failover time passes, so the spare copy stays in the
+// sender's WAL. That takes about 120 extra bytes per series, less CPU time than storing both senders, and only code in
+// the write path. In return, standbys routinely get 503, and samples that only a standby has are delayed by the failover
+// time.
+//
+// Storing both copies and deduplicating later would double the active series on three replicas, and affect every read,
+// compaction and repair, and the series limit. A backlog after a head compaction would go to separate blocks, which
+// Thanos reads as extra samples.
 package ha

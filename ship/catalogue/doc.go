@@ -51,4 +51,14 @@
 //
 // The output of an erasure or compaction has the bytes e7 a5 ed 01 after the time in its ULID. It lists that ULID as
 // a source, and keeps the properties of its other sources.
+//
+// # Why there is a catalogue
+//
+// A Store Gateway omits blocks that it has not loaded, and its Series response does not name the blocks that it read.
+// Package history therefore compares the gateway's blocks with the catalogue before and after each read, with two more
+// calls.
+//
+// The catalogue is in the bucket instead of the control state, because it is large and any node can rebuild it. The
+// exception is its list of lost blocks, which every node also keeps on disk. The recursive listing every 15 minutes
+// takes about four S3 requests per thousand blocks.
 package catalogue

@@ -31,4 +31,12 @@
 // tenant that arrived within the last hour, because its size is not usual yet. A slot move exempts growth from the
 // allowance, but makes it usual only once the move has ended without a refusal, because a tenant that grows out of
 // control gains shards too.
+//
+// # Why growth is throttled
+//
+// A limit on series protects other tenants only if an operator has guessed it in advance, and size alone would blame a
+// large steady tenant. The response is 503, because Prometheus drops samples after a 4xx status; only an operator
+// chooses loss, with active_series. Replicas need not agree: one that refused an acknowledged write is repaired with
+// blocks, which create no series in memory. In return, growth that fits can wait for eight minutes, and each early
+// compaction adds small blocks.
 package throttle
