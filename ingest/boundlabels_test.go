@@ -11,6 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/ingest/view"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/proto/sendergroup"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
@@ -70,5 +72,18 @@ func TestBoundLabelsReachEachProtocolAndTenant(t *testing.T) {
 		for series := range n.storage.content(tenantID) {
 			require.Contains(t, series, `host="web-7"`)
 		}
+	})
+}
+
+func TestABoundWriterDoesNotSeeOtherMetricsLimits(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		var tenant view.Tenant
+		tenant.Limits.SeriesPerMetric = &clusterpb.SeriesPerMetric{Default: 5, Metrics: []*clusterpb.MetricLimit{{Name: "hidden", Series: 7}}}
+		n := split(t, map[string]view.Tenant{tenantID: tenant}, boundToWeb7)
+		n.storage.judge = func(labels.Labels) peerpb.Outcome { return peerpb.Outcome_METRIC_LIMIT }
+		w := n.post(request(sampleAt(now(), "__name__", "own")))
+		require.Equal(t, http.StatusBadRequest, w.Code)
+		require.Contains(t, w.Body.String(), `metric "own" would exceed its series_per_metric limit of 5`)
+		require.NotContains(t, w.Body.String(), "hidden")
 	})
 }

@@ -97,6 +97,7 @@ func (i *Ingester) writeRelabeled(ctx context.Context, home string, by routingVi
 // prepare creates the batches that Split.Apply fills with the series of a request.
 func (p *tenantPart) prepare(request *batch) {
 	p.batch = newBatch(int64(p.Bytes), nil)
+	p.batch.bound = request.bound
 	p.Batch = p.batch.wire
 	p.Batch.Arrival = request.wire.Arrival
 	if request.isRenamed {

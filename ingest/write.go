@@ -154,7 +154,7 @@ func (i *Ingester) writeBatch(ctx context.Context, tenant string, by routingView
 // write sends the samples of a batch that need storing to their replicas. An error means that the
 // tenant has exceeded its sample rate limit and that nothing was stored.
 func (i *Ingester) write(ctx context.Context, tenant string, by routingView, b *batch, repeat bool) (*account.Result, error) {
-	req := quorum.Request{ID: tenant, Tenant: by.tenant, View: by.view, Batch: b.wire, Frames: b.frames, MayBeStored: repeat}
+	req := quorum.Request{ID: tenant, Tenant: by.tenant, View: by.view, Batch: b.wire, Frames: b.frames, MayBeStored: repeat, Bound: !b.bound.IsEmpty()}
 	verdict := i.standbys.Apply(ctx, req)
 	if err := i.charge(ctx, tenant, by.tenant, b.wire); err != nil {
 		return nil, err

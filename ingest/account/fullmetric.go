@@ -21,12 +21,15 @@ type FullMetric struct {
 	Tenant, Name string
 	Others       int // number of further metrics whose series the write has refused
 	Limits       *clusterpb.SeriesPerMetric
+	// Bound is true if the sender's token has labels. The response then omits the commands, which name other metrics.
+	Bound bool
 }
 
 // Reason returns the Reason for n refused samples, with an example series.
 func (m FullMetric) Reason(n int, series string) Reason {
 	text := fmt.Sprintf("new series of metric %.*q would exceed its series_per_metric limit", limits.MaxMetricNameBytes, m.Name)
-	advice := "drop the label that grows"
+	const remedy = "drop the label that grows"
+	advice, note := remedy, ""
 	if limit := limits.OfMetric(m.Limits, m.Name); limit > 0 { // a replica may have another version of the limits
 		text += fmt.Sprintf(" of %d", limit)
 		raised := limits.PerMetricTexts(limits.WithMetric(m.Limits, m.Name, 2*limit))
@@ -37,9 +40,13 @@ func (m FullMetric) Reason(n int, series string) Reason {
 	}
 	advice += fmt.Sprintf("; `muster series delete --tenant %s %s` frees the metric's places, and deletes its samples", m.Tenant, m.selector())
 	if strings.HasSuffix(m.Name, "_bucket") {
-		advice += "; quantiles of this histogram are unreliable, because some of its buckets may be missing"
+		note = "; quantiles of this histogram are unreliable, because some of its buckets may be missing"
 	}
-	return Reason{Text: text, Kind: fullMetricKind, Count: n, Series: series, At: "; " + advice, Detail: text + ": " + advice}
+	forSender := advice
+	if m.Bound {
+		forSender = remedy + ", or ask the operator to raise the limit"
+	}
+	return Reason{Text: text, Kind: fullMetricKind, Count: n, Series: series, At: "; " + forSender + note, Detail: text + ": " + advice + note}
 }
 
 // selector returns a shell word that selects the metric's series, or a placeholder.

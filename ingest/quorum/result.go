@@ -57,7 +57,7 @@ func (w *write) metricLimitReason(refused []uint32) account.Reason {
 		}
 	}
 	first := slices.IndexFunc(refused, func(n uint32) bool { return b.Metric(b.Series[n]) == most })
-	full := account.FullMetric{Tenant: w.ID, Name: most, Others: len(samples) - 1, Limits: w.Tenant.Limits.SeriesPerMetric}
+	full := account.FullMetric{Tenant: w.ID, Name: most, Others: len(samples) - 1, Limits: w.Tenant.Limits.SeriesPerMetric, Bound: w.Bound}
 	return full.Reason(len(refused), b.Text(b.Series[refused[first]]))
 }
 

@@ -42,6 +42,8 @@ type Request struct {
 	Exempt bool
 	// Active, if not nil, is like Exempt for each series.
 	Active []bool
+	// Bound is true if the sender's token has labels, so that the response must not describe other series.
+	Bound bool
 }
 
 // write sends one batch to its replicas and collects their responses.
