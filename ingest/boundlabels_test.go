@@ -87,3 +87,27 @@ func TestABoundWriterDoesNotSeeOtherMetricsLimits(t *testing.T) {
 		require.NotContains(t, w.Body.String(), "hidden")
 	})
 }
+
+func TestABoundWriterCannotJoinAnotherSendersGroup(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		p := newPairBed(t, 3)
+		n := p.nodes[0]
+		send := func(sender string, bound ...string) int {
+			p.mu.Lock()
+			p.revision++
+			v := p.view(n, p.revision, p.slots, map[string]view.Tenant{tenantID: p.tenant})
+			v.BoundLabels = func(context.Context) labels.Labels { return labels.FromStrings(bound...) }
+			n.ing.SetView(v)
+			p.mu.Unlock()
+			return n.post(from(sender, now(), "up")).Code
+		}
+		require.Equal(t, http.StatusNoContent, send("x", "host", "web-7"))
+		require.Equal(t, http.StatusNoContent, send("a", "host", "web-8"), "another token must not become a standby")
+		require.Equal(t, http.StatusNoContent, send("a"), "an unbound token must not become a standby")
+		require.Equal(t, http.StatusNoContent, send("x", "host", "web-7"))
+
+		require.Equal(t, http.StatusServiceUnavailable, p.nodes[0].post(from("y", now(), "other")).Code, "the same labels form a pair")
+		require.Equal(t, http.StatusNoContent, send("b", "cluster", "eu"), "a bound cluster label names the unbound group, which has the sample")
+		require.Len(t, p.tenant.Groups, 3)
+	})
+}

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/muster-metrics/muster/ingest/account"
+	"github.com/muster-metrics/muster/ingest/ha"
 	"github.com/muster-metrics/muster/ingest/relabel"
 	"github.com/muster-metrics/muster/ingest/wire"
 )
@@ -69,6 +70,7 @@ func (i *Ingester) writeRelabeled(ctx context.Context, home string, by routingVi
 		lim := i.limits(p.view, p.Tenant, p.tenant)
 		lim.Bytes = 2*p.Bytes + layoutSlack
 		lim.Grow = grow
+		ha.Confine(lim.Grouping, b.bound)
 		if b.isRenamed {
 			lim.Starts = withoutFormerStarts(p.view, lim.Starts)
 		}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/cespare/xxhash/v2"
+	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/muster-metrics/muster/ingest/account"
 	"github.com/muster-metrics/muster/ingest/quorum"
@@ -72,6 +73,22 @@ func Grouping(t view.Tenant, now time.Time) *wire.Grouping {
 		return true
 	}
 	return &wire.Grouping{ReplicaLabel: t.HA.ReplicaLabel, ClusterLabels: t.HA.ClusterLabels, Accept: accept}
+}
+
+// Confine gives the senders whose token has the bound labels their own groups. Otherwise they could become the preferred
+// sender of any group, and delay its servers. g may be nil.
+func Confine(g *wire.Grouping, bound labels.Labels) {
+	if g == nil || bound.IsEmpty() {
+		return
+	}
+	others := labels.NewBuilder(bound).Del(g.ReplicaLabel).Del(g.ClusterLabels...).Labels()
+	if others.IsEmpty() {
+		return
+	}
+	g.Suffix = others.String()
+	if len(g.Suffix) > sendergroup.MaxNameBytes/2 { // a group with a longer name is not deduplicated
+		g.Suffix = fmt.Sprintf("{%016x}", xxhash.Sum64String(g.Suffix))
+	}
 }
 
 // Verdict is the result of Apply. The zero value means that the batch is stored unchanged.

@@ -12,6 +12,8 @@ import (
 type Grouping struct {
 	ReplicaLabel  string
 	ClusterLabels []string
+	// Suffix ends the name of each group.
+	Suffix string
 	// Accept is called once for each sender of a batch. The replica label is removed from the
 	// series of accepted senders.
 	Accept func(Sender) bool
@@ -19,8 +21,8 @@ type Grouping struct {
 
 // Sender identifies one of several identical (HA) senders of the same series.
 type Sender struct {
-	// Group is the comma-separated values of the cluster labels. Name is the value of the replica
-	// label.
+	// Group is the comma-separated values of the cluster labels, followed by Grouping.Suffix. Name is the value of the
+	// replica label.
 	Group, Name string
 }
 
@@ -31,7 +33,7 @@ func (g *Grouping) SenderOf(ls labels.Labels) Sender {
 	for _, name := range g.ClusterLabels {
 		values = append(values, ls.Get(name))
 	}
-	return Sender{Group: strings.Join(values, ","), Name: ls.Get(g.ReplicaLabel)}
+	return Sender{Group: strings.Join(values, ",") + g.Suffix, Name: ls.Get(g.ReplicaLabel)}
 }
 
 // NoSender is the sender index of series that are stored unchanged, without deduplication.
@@ -137,7 +139,7 @@ func (f *senderFinder) find(g *Grouping, s *Senders) {
 	for k, value := range f.values {
 		f.last[k] = append(f.last[k][:0], value...)
 	}
-	who := Sender{Group: string(bytes.Join(f.values[1:], []byte{','})), Name: string(f.values[0])}
+	who := Sender{Group: string(bytes.Join(f.values[1:], []byte{','})) + g.Suffix, Name: string(f.values[0])}
 	var known bool
 	if f.lastSender, known = f.known[who]; known {
 		return
