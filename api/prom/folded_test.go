@@ -252,7 +252,8 @@ func TestWhichQueriesAreFolded(t *testing.T) {
 			"sum(mixed)":            "histograms",
 			"sum(rate(typed[5m]))":  "labels",
 			"sum(huge)":             "values",
-			`sum(m{i="1"})`:         "",
+			`sum(m{i="1"})`:         "groups",
+			`sum(m{i="none"})`:      "",
 			"rate(m[5m])":           "",
 			"stddev(m)":             "",
 			"sum(rate(deltas[5m]))": "", // the engine's meter refuses it

@@ -77,7 +77,7 @@ func writeScrapes(t *testing.T, dir string, begin, end time.Time) (promtsdb.Bloc
 func bytesIn(dir string) (bytes int64) {
 	_ = filepath.WalkDir(dir, func(_ string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() {
-			return nil
+			return nil //nolint:nilerr // a merge may have removed the entry
 		}
 		if info, err := entry.Info(); err == nil {
 			bytes += info.Size()

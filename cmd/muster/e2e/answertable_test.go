@@ -168,6 +168,7 @@ var refusalSites = map[string][]string{
 	"tenancy.checkAgreement":   {rowTenant},
 	"tenancy.checkCertificate": {rowTenant},
 	"tenancy.checkHeaders":     {rowTenant},
+	"tenancy.guard":            {rowTenant}, // it refuses only reads
 	"tenancy.invalidTenantID":  {rowMalformed},
 	"tenancy.newGrant":         {rowTenant, rowMalformed},
 	"tenancy.unknownToken":     {rowTenant, rowCredential},
