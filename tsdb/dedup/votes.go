@@ -2,6 +2,7 @@ package dedup
 
 import (
 	"cmp"
+	"math/bits"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -35,6 +36,7 @@ const maxTiedSeries = 5
 type Votes struct {
 	Mode     VoteMode
 	Quorum   int // see vote.Poll
+	Stores   int // number of the cluster's stores, including lost ones
 	Disputed atomic.Bool
 
 	mu      sync.Mutex
@@ -128,6 +130,10 @@ func (v *Votes) choose(ls labels.Labels, rows []*chunkRow, greatest *chunkRow) *
 	} else if poll.Values[best].Lead < 0 {
 		v.inBucket.Store(true)
 	}
-	v.record(ls, poll.Values[best].Lead)
+	lead := poll.Values[best].Lead
+	if lead == 0 && bits.OnesCount32(poll.Voters()) == v.Stores { // a store with a gap has voted, so it cannot draw level
+		lead = 1
+	}
+	v.record(ls, lead)
 	return byValue[best]
 }
