@@ -4,8 +4,10 @@ import (
 	"fmt"
 	"net/http"
 	"regexp"
+	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -37,6 +39,16 @@ func (b *bed) requireMetricCountsOfAScan(tenant string) {
 	}
 }
 
+var metricLimitCount = regexp.MustCompile(`series_per_metric limit of \d+: (\d+)`)
+
+// refusedAtMetricLimit returns the number of samples that a response has refused because of series_per_metric.
+func refusedAtMetricLimit(response string) (samples int64) {
+	if found := metricLimitCount.FindStringSubmatch(response); found != nil {
+		samples, _ = strconv.ParseInt(found[1], 10, 64) // it has only digits
+	}
+	return samples
+}
+
 func TestOnlyTheOffenderLosesSeries(t *testing.T) {
 	const limit, steady, fresh, perRequest = 200, 190, 20, 300
 	for _, nodes := range []int{3, 6} {
@@ -45,6 +57,7 @@ func TestOnlyTheOffenderLosesSeries(t *testing.T) {
 				b := slottedBed(t, nodes, 3, 32, func(c *server.Config) { c.ChunkFileBytes = 1 << 16 })
 				b.cli(0, wordsOf("tenant create pay --shards 2 --active-series 100k --series-per-metric 200")...)
 				rounds := 0
+				var admitted atomic.Int64 // unlike a query, it omits the refused series that one replica has stored
 				// Each request has new series of the offender. One also has the steady series and a new metric.
 				round := func() {
 					time.Sleep(time.Second)
@@ -58,6 +71,7 @@ func TestOnlyTheOffenderLosesSeries(t *testing.T) {
 						sending.Go(func() {
 							status, text := b.post(k%2, "pay", raw)
 							assert.Contains(t, []int{http.StatusNoContent, http.StatusBadRequest}, status, text)
+							admitted.Add(perRequest - refusedAtMetricLimit(text))
 						})
 					}
 					sending.Wait()
@@ -69,7 +83,7 @@ func TestOnlyTheOffenderLosesSeries(t *testing.T) {
 				time.Sleep(10 * time.Second)
 				round()
 				require.GreaterOrEqual(t, junk(), float64(limit/2))
-				require.LessOrEqual(t, junk(), float64(3*limit))
+				require.LessOrEqual(t, admitted.Load(), int64(3*limit))
 
 				b.cli(0, "tenant", "set", "pay", "--shards", "16")
 				round()
@@ -86,7 +100,8 @@ func TestOnlyTheOffenderLosesSeries(t *testing.T) {
 				b.settle()
 				round()
 
-				require.LessOrEqual(t, junk(), float64(6*limit))
+				require.LessOrEqual(t, admitted.Load(), int64(6*limit))
+				require.Less(t, junk(), float64(rounds*3*perRequest/2))
 				require.EqualValues(t, rounds*steady, b.query(0, "-t", "pay", `sum(count_over_time(steady[1h]))`)["{}"])
 				require.EqualValues(t, rounds*fresh, b.query(0, "-t", "pay", `count(last_over_time({__name__=~"fresh.*"}[1h]))`)["{}"])
 				b.requireMetricCountsOfAScan("pay")
