@@ -2,6 +2,7 @@ package ingest
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"testing"
 
@@ -109,5 +110,24 @@ func TestABoundWriterCannotJoinAnotherSendersGroup(t *testing.T) {
 		require.Equal(t, http.StatusServiceUnavailable, p.nodes[0].post(from("y", now(), "other")).Code, "the same labels form a pair")
 		require.Equal(t, http.StatusNoContent, send("b", "cluster", "eu"), "a bound cluster label names the unbound group, which has the sample")
 		require.Len(t, p.tenant.Groups, 3)
+	})
+}
+
+func TestABoundReplicaLabelIsKept(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		p := newPairBed(t, 3)
+		p.tenant.HA.ReplicaLabel = "host"
+		n := p.nodes[0]
+		v := p.view(n, p.revision+1, p.slots, map[string]view.Tenant{tenantID: p.tenant})
+		boundToWeb7(v)
+		n.ing.SetView(v)
+		n.mustPost(request(sampleAt(now(), "__name__", "up", "cluster", "eu")), http.StatusNoContent)
+		require.Empty(t, p.tenant.Groups, "the writer must not become the preferred sender of other hosts")
+		testkit.Eventually(t, "the replica has the series with its label", func() error {
+			if stored := n.storage.content(tenantID); stored[`{__name__="up", cluster="eu", host="web-7"}`] == nil {
+				return fmt.Errorf("stored: %v", stored)
+			}
+			return nil
+		})
 	})
 }

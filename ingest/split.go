@@ -70,7 +70,7 @@ func (i *Ingester) writeRelabeled(ctx context.Context, home string, by routingVi
 		lim := i.limits(p.view, p.Tenant, p.tenant)
 		lim.Bytes = 2*p.Bytes + layoutSlack
 		lim.Grow = grow
-		ha.Confine(lim.Grouping, b.bound)
+		lim.Grouping = ha.Confine(lim.Grouping, b.bound)
 		if b.isRenamed {
 			lim.Starts = withoutFormerStarts(p.view, lim.Starts)
 		}

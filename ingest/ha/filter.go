@@ -75,20 +75,26 @@ func Grouping(t view.Tenant, now time.Time) *wire.Grouping {
 	return &wire.Grouping{ReplicaLabel: t.HA.ReplicaLabel, ClusterLabels: t.HA.ClusterLabels, Accept: accept}
 }
 
-// Confine gives the senders whose token has the bound labels their own groups. Otherwise they could become the preferred
-// sender of any group, and delay its servers. g may be nil.
-func Confine(g *wire.Grouping, bound labels.Labels) {
+// Confine returns the grouping for the senders whose token has the bound labels. They get their own groups, because they
+// could otherwise become the preferred sender of any group, and delay its servers. If the replica label is bound, they
+// are not deduplicated, because its removal would let them write to the series of others. g and the result may be nil.
+func Confine(g *wire.Grouping, bound labels.Labels) *wire.Grouping {
 	if g == nil || bound.IsEmpty() {
-		return
+		return g
 	}
-	others := labels.NewBuilder(bound).Del(g.ReplicaLabel).Del(g.ClusterLabels...).Labels()
+	if bound.Has(g.ReplicaLabel) {
+		return nil
+	}
+	others := labels.NewBuilder(bound).Del(g.ClusterLabels...).Labels()
 	if others.IsEmpty() {
-		return
+		return g
 	}
-	g.Suffix = others.String()
-	if len(g.Suffix) > sendergroup.MaxNameBytes/2 { // a group with a longer name is not deduplicated
-		g.Suffix = fmt.Sprintf("{%016x}", xxhash.Sum64String(g.Suffix))
+	confined := *g
+	confined.Suffix = others.String()
+	if len(confined.Suffix) > sendergroup.MaxNameBytes/2 { // a group with a longer name is not deduplicated
+		confined.Suffix = fmt.Sprintf("{%016x}", xxhash.Sum64String(confined.Suffix))
 	}
+	return &confined
 }
 
 // Verdict is the result of Apply. The zero value means that the batch is stored unchanged.
