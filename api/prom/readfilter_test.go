@@ -17,6 +17,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
+	"github.com/muster-metrics/muster/tsdb"
 )
 
 // customerFilters has the filters of the tenant a, by the tenant that stores only their series.
@@ -200,4 +201,36 @@ func TestAnEndpointRefusesFiltersByDefault(t *testing.T) {
 	r := &http.Request{Form: url.Values{"extra_label": {"a=b"}}}
 	_, err := new(API).readFilter(r, scope{}, endpoint{name: "new"}, nil)
 	require.Equal(t, errUnfiltered, err)
+}
+
+// guessedCluster returns a cluster whose tenant a has a series of acme in a block that does not record its written names.
+func guessedCluster(t *testing.T, newCluster clusterFunc) (*testCluster, tsdb.Key) {
+	b := newCluster(t, 3, apitest.NewGateway(t, blockOf("a", "n1", seriesAt("customer acme exported_tenant_id x", 20*oneDay))))
+	return b, b.AddTenant("a")
+}
+
+func TestHiddenSeriesDoNotDecideAGuessedLabelName(t *testing.T) {
+	inBothWays(t, func(t *testing.T, newCluster clusterFunc) {
+		b, key := guessedCluster(t, newCluster)
+		read := func() reply {
+			return b.members[0].query("a", "count_over_time(m[30d])", "extra_label", "customer=acme")
+		}
+		alone := read()
+		require.Contains(t, alone.requireComplete(t), `"tenant_id":"x"`)
+		for _, name := range []string{"exported_tenant_id", "tenant_id"} {
+			b.write(key, labels.FromStrings("__name__", "m", "customer", "other", name, "x"), sample{ms(0), 1})
+			require.Equal(t, alone, read(), name)
+		}
+	})
+}
+
+func TestAFilterOnAGuessedLabelNameDoesNotChangeTheGuess(t *testing.T) {
+	inBothWays(t, func(t *testing.T, newCluster clusterFunc) {
+		b, key := guessedCluster(t, newCluster)
+		b.write(key, labels.FromStrings("__name__", "m", "customer", "acme", "exported_tenant_id", "x"), sample{ms(0), 1})
+		for _, filter := range []string{"tenant_id=x", "exported_tenant_id="} {
+			got := b.members[0].query("a", "count_over_time(m[30d])", "extra_label", filter)
+			require.Contains(t, got.requireComplete(t), `"result":[]`, filter)
+		}
+	})
 }

@@ -25,9 +25,14 @@ const maxSeriesLookups = 1000
 // the value under neither name, it guesses the name that the tenant uses for other values. If they
 // have it under both, it looks up the series itself, and warns unless they have exactly one of its
 // two forms.
+//
+// The lookups apply the request's filter, except its matchers on the forms of the label. These would hide the evidence
+// for one form, and so give the filter a series that it does not match.
 func (q *query) wroteAs(ctx context.Context, t *clusterpb.Tenant, original, name string, ls labels.Labels) bool {
 	value := ls.Get(name)
-	prefixed, plain := q.valuesOnMembers(ctx, t, name, exported.Lacking(original)), q.valuesOnMembers(ctx, t, original, nil)
+	filter := slices.DeleteFunc(slices.Clone(q.scope.filter), func(m *labels.Matcher) bool { return exported.Names{original}.Involves(m.Name) })
+	prefixed := q.valuesOnMembers(ctx, t, name, slices.Concat(exported.Lacking(original), filter))
+	plain := q.valuesOnMembers(ctx, t, original, filter)
 	_, isPrefixed := slices.BinarySearch(prefixed, value)
 	_, isPlain := slices.BinarySearch(plain, value)
 	if isPrefixed != isPlain {
@@ -38,7 +43,7 @@ func (q *query) wroteAs(ctx context.Context, t *clusterpb.Tenant, original, name
 		return len(prefixed) > 0 && len(plain) == 0
 	}
 	has := func(ls labels.Labels, without string) bool {
-		ms := exported.Lacking(without)
+		ms := slices.Concat(exported.Lacking(without), filter)
 		ls.Range(func(l labels.Label) { ms = append(ms, labels.MustNewMatcher(labels.MatchEqual, l.Name, l.Value)) })
 		req := &peerpb.LabelsRequest{MinTime: -coverage.FarTime, MaxTime: coverage.FarTime, Name: model.MetricNameLabel, Matchers: read.EncodeMatchers(ms)}
 		return slices.ContainsFunc(q.inquire(ctx, t, req), func(resp *peerpb.LabelsResponse) bool { return len(resp.GetValues()) > 0 })
