@@ -1,6 +1,7 @@
 package prom
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -231,6 +233,39 @@ func TestAFilterOnAGuessedLabelNameDoesNotChangeTheGuess(t *testing.T) {
 		for _, filter := range []string{"tenant_id=x", "exported_tenant_id="} {
 			got := b.members[0].query("a", "count_over_time(m[30d])", "extra_label", filter)
 			require.Contains(t, got.requireComplete(t), `"result":[]`, filter)
+		}
+	})
+}
+
+func TestEachPieceOfAQueryIsFiltered(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3, 3)
+		b.writeCustomers(elevenHours())
+		form := overRange("sum(abs(plain))", 2000)
+		whole, split := b.wholeAndSplit(form+customerFilters["acme"], 6000)
+		require.Equal(t, whole.requireComplete(t), split.requireComplete(t))
+		require.Greater(t, testutil.ToFloat64(b.members[0].api.metrics.pieces), 1.0)
+		b.members[0].requireLikeOwnTenants("query_range", form)
+	})
+}
+
+func TestAReducedSelectIsFiltered(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3, 3)
+		b.writeCustomers(elevenHours())
+		m := b.members[0]
+		reduced := endpoint{name: "query", filters: true, handler: func(a *API, ctx context.Context, q *query, r *http.Request) (*response, error) {
+			q.strategy.reduce = true
+			return a.instant(ctx, q, r)
+		}}
+		handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			assert.NoError(t, m.api.respond(w, r, scope{tenant: "a"}, reduced))
+		})
+		for _, expr := range []string{`count(plain)`, `sort(sum by (job) (rate(plain[1h])))`, `quantile(0.9, {job!=""})`} {
+			for _, customer := range customers {
+				got := ask(t, handler, "query", instant(expr)+customerFilters[customer])
+				require.Equal(t, m.query(customer, expr).requireComplete(t), got.requireComplete(t), "%s: %s", customer, expr)
+			}
 		}
 	})
 }
