@@ -38,7 +38,7 @@ func TestThanosMetrics(t *testing.T) {
 		}
 		answer := make(chan int)
 		go func() { answer <- n.post(writetest.Samples(2, now(), 1)).Code }()
-		for range b.nodes {
+		for range b.nodes[1:] {
 			<-entered
 		}
 		inflight := func(want int) string {

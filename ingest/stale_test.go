@@ -247,8 +247,11 @@ func TestHangingAppendDelaysAnnouncement(t *testing.T) {
 		b := newBed(t, 3, func(c *Config) { c.QuorumTimeout = 1 })
 		table := writetest.Table(t, 64, 3, 3, 2, 5)
 		b.show(10, table)
+		b.warmUp()
+		before := map[*node]int{}
 		hung, entered := make(chan struct{}), make(chan struct{}, 3)
 		for _, n := range b.nodes {
+			before[n] = n.storage.count(tenantID)
 			n.storage.set(func(s *promStorage) {
 				s.gate = func(string) error { entered <- struct{}{}; <-hung; return nil }
 			})
@@ -264,7 +267,7 @@ func TestHangingAppendDelaysAnnouncement(t *testing.T) {
 		close(hung)
 		for _, n := range b.nodes {
 			testkit.Until(t, "announced once it is stored", func() bool { return n.ing.Announced() == 11 })
-			testkit.Until(t, "stored", func() bool { return n.storage.count(tenantID) == 10 })
+			testkit.Until(t, "stored", func() bool { return n.storage.count(tenantID) == before[n]+10 })
 		}
 	})
 }

@@ -306,6 +306,8 @@ func TestSamplesAreStoredAfterTheSenderHasGone(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 3, nil)
 		b.show(10, writetest.Table(t, 64, 3, 3, 2, 5))
+		b.warmUp()
+		before := b.total()
 		hung := make(chan struct{})
 		for _, n := range b.nodes {
 			n.storage.set(func(s *promStorage) { s.gate = func(string) error { <-hung; return nil } })
@@ -317,6 +319,6 @@ func TestSamplesAreStoredAfterTheSenderHasGone(t *testing.T) {
 			t.Errorf("answered %d", w.Code)
 		}
 		close(hung)
-		testkit.Until(t, "all three have them", func() bool { return b.total() == 30 })
+		testkit.Until(t, "all three have them", func() bool { return b.total() == before+30 })
 	})
 }

@@ -25,6 +25,8 @@
 //   - Uncount (serieslimit.go): if a new series was refused because of the series limit although
 //     one replica has stored it, the replicas are told not to count it against the limit.
 //
+// A node that has heard no other replica for a minute stores its own share only after one has responded (ownshare.go).
+//
 // A sample that still has no quorum is deferred, unless a quorum of replicas has some value at its
 // timestamp, either this sample's or a conflicting one. In that case it is refused permanently
 // (tracker.refuseSettled).

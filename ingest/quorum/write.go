@@ -70,6 +70,8 @@ type write struct {
 	failures map[string]int
 	// throttled holds the responses of the replicas that throttle the tenant.
 	throttled []shareReply
+	// held has, by series, the shares for this node that wait for another replica's response; see holdOwn.
+	held map[uint32]*share
 	// retried is true if the sender must retry the write. It is set before the replies are closed.
 	retried bool
 }
@@ -146,6 +148,7 @@ func (w *write) end() {
 			r.share.each(func(n uint32) { w.writer.cfg.Missed.note(r.share.store, w.Batch.Frame(w.Batch.Series[n])) })
 		}
 	}
+	w.noteHeld()
 	for _, abandon := range w.abandon {
 		abandon()
 	}
@@ -199,7 +202,7 @@ func (w *write) send(ctx context.Context, v *view.View, t view.Tenant, which []u
 	if len(p.short) > 0 {
 		w.failures[fmt.Sprintf("ring %s has fewer replicas than its quorum", r.Name)]++
 	}
-	w.sendShares(ctx, v, t, p.shares)
+	w.sendShares(ctx, v, t, w.holdOwn(v, &p))
 }
 
 func (w *write) sendShares(ctx context.Context, v *view.View, t view.Tenant, all []share) {
@@ -265,6 +268,7 @@ func (w *write) handleReply(ctx context.Context, r shareReply, again *rerouteQue
 			again.neededRevision = max(again.neededRevision, r.res.StaleRevision, r.share.view.Revision+1)
 		}
 	}
+	w.releaseOwn(ctx, r)
 }
 
 func (w *write) countAll(s *share, o peerpb.Outcome) {

@@ -50,6 +50,7 @@ type Writer struct {
 	full   fullTenants
 
 	congestion congestion
+	witness    witness
 
 	life context.Context // cancelled by Close
 	end  context.CancelFunc
@@ -144,6 +145,9 @@ func (q *Writer) sendShare(ctx context.Context, v *view.View, s *share, m *peerp
 			Store: s.store, Node: who.Node, Share: m, Frames: frames, Buffer: buf, Packer: packer,
 			Done: func(a peer.Answer) {
 				q.metrics.forwarded(a)
+				if !m.Question {
+					q.witness.note(v, a.Result)
+				}
 				answered(a, a.Frames)
 			},
 		})

@@ -82,9 +82,6 @@ func (c *cluster) checkPacking() {
 func (c *cluster) disturbPackedBlocks(names []string) {
 	x := &chaos{cluster: c, random: rand.New(rand.NewPCG(*seedFlag, 8)), longest: time.Hour}
 	if slices.Contains(names, "conflict") {
-		// The replica's outage moves its slots. After a second move within the samples' age, no vote could decide; see package vote.
-		x.recover()
-		x.sleep(shortMerges.Age + time.Hour)
 		x.sendConflictsAfter(shortMerges.Age, x.awaitPacked)
 	}
 	if slices.Contains(names, "series") {
