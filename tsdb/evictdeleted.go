@@ -67,7 +67,7 @@ func (e *engine) evictEnded(ctx context.Context, set deleted.Set) error {
 	if err != nil || len(sel.refs) == 0 {
 		return err
 	}
-	if err := e.uncountAll(sel.refs); err != nil {
+	if err := e.uncountAll(sel.refs, false); err != nil {
 		return err
 	}
 	done, err := sel.evict(ctx, e)
@@ -79,7 +79,7 @@ func (e *engine) evictEnded(ctx context.Context, set deleted.Set) error {
 }
 
 // uncountAll excludes head series from the quota. The caller holds the cutting mutex.
-func (e *engine) uncountAll(refs []storage.SeriesRef) error {
+func (e *engine) uncountAll(refs []storage.SeriesRef, areRefused bool) error {
 	ix, err := e.db.Head().Index()
 	if err != nil {
 		return fmt.Errorf("open head index: %w", err)
@@ -88,7 +88,7 @@ func (e *engine) uncountAll(refs []storage.SeriesRef) error {
 	var builder labels.ScratchBuilder
 	for _, ref := range refs {
 		if ix.Series(ref, &builder, nil) == nil { // otherwise the series has left the head and the counts
-			e.counter.uncount(ref, builder.Labels())
+			e.counter.uncount(ref, builder.Labels(), areRefused)
 		}
 	}
 	return nil

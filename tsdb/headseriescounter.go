@@ -1,7 +1,6 @@
 package tsdb
 
 import (
-	"hash/maphash"
 	"sync"
 	"sync/atomic"
 
@@ -24,27 +23,19 @@ type seriesCounter struct {
 	removedBytes atomic.Int64 // the same for removed series that the WAL may still list
 	extraBytes   int64        // see Config.SeriesBytes
 
-	mu       sync.Mutex
-	slots    map[uint16]int32 // series count per slot; empty slots are omitted
-	metrics  map[uint64]int32 // series count by hashMetric; metrics without series are omitted
-	total    int64            // sum of the counts in slots, and also in metrics
-	lastPart *SlotSet         // slot set most recently passed to countIn
-	inPart   int64            // cached number of series in the slot set most recently passed to countIn
+	mu          sync.Mutex
+	placeCounts             // the series that count towards the tenant's series limit
+	refused     placeCounts // the uncounted series that a write has refused
 	// uncounted holds the places of the head series that do not count towards the
 	// tenant's series limit (see DB.Uncount). uncountedLen is the size of the map.
-	uncounted    map[storage.SeriesRef]place
+	uncounted    map[storage.SeriesRef]uncountedSeries
 	uncountedLen atomic.Int64
 }
 
-// A place identifies the two counts that include a series.
-type place struct {
-	key    uint64 // ring key
-	metric uint64 // see hashMetric
+type uncountedSeries struct {
+	at        place
+	isRefused bool // false for a deleted series, which is about to leave the head
 }
-
-var metricSeed = maphash.MakeSeed()
-
-func hashMetric(name string) uint64 { return maphash.String(metricSeed, name) }
 
 func (c *seriesCounter) placeOf(ls labels.Labels) place {
 	return place{key: c.keyOf(ls.Hash()), metric: hashMetric(ls.Get(model.MetricNameLabel))}
@@ -54,7 +45,7 @@ func (c *seriesCounter) placeOf(ls labels.Labels) place {
 const maxSlots = 1 << 16
 
 func newSeriesCounter(cfg *Config, tenant string) *seriesCounter {
-	c := &seriesCounter{keyOf: func(hash uint64) uint64 { return hash }, slots: map[uint16]int32{}, metrics: map[uint64]int32{}, allSeries: cfg.series}
+	c := &seriesCounter{keyOf: func(hash uint64) uint64 { return hash }, allSeries: cfg.series}
 	if cfg.SlotKey != nil {
 		c.keyOf = cfg.SlotKey(tenant)
 	}
@@ -119,29 +110,25 @@ func (c *seriesCounter) PostDeletion(gone map[chunks.HeadSeriesRef]labels.Labels
 	}
 }
 
-// add adds n to the series counts of a slot and a metric. The caller holds mu.
-func (c *seriesCounter) add(at place, n int32) {
-	if c.lastPart != nil && c.lastPart.has(at.key) {
-		c.inPart += int64(n)
-	}
-	c.total += int64(n)
-	addCount(c.slots, uint16(at.key%maxSlots), n)
-	addCount(c.metrics, at.metric, n)
-}
-
-func addCount[K comparable](counts map[K]int32, key K, n int32) {
-	if sum := counts[key] + n; sum == 0 {
-		delete(counts, key)
-	} else {
-		counts[key] = sum
-	}
-}
-
 // metricAmong estimates how many of n counted series belong to a metric, from the metric's fraction of all counted series.
 func (c *seriesCounter) metricAmong(name string, n int64) float64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return float64(c.metrics[hashMetric(name)]) * float64(n) / float64(max(c.total, 1))
+	return c.among(hashMetric(name), n)
+}
+
+// refusedIn returns the number of refused series in the slot set.
+func (c *seriesCounter) refusedIn(p *SlotSet) int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.refused.in(p)
+}
+
+// refusedOfMetric estimates how many of the refused series in the slot set belong to a metric.
+func (c *seriesCounter) refusedOfMetric(name string, p *SlotSet) float64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.refused.among(hashMetric(name), c.refused.in(p))
 }
 
 // countIn returns the number of series in the slot set. The result is cached, and is recomputed
@@ -149,11 +136,7 @@ func (c *seriesCounter) metricAmong(name string, n int64) float64 {
 func (c *seriesCounter) countIn(p *SlotSet) int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.lastPart == p {
-		return c.inPart
-	}
-	c.lastPart, c.inPart = p, c.scan(p)
-	return c.inPart
+	return c.in(p)
 }
 
 // countOnce is like countIn, but does not replace the cached count for the quota's slot set.
@@ -169,30 +152,22 @@ func (c *seriesCounter) counts(ref storage.SeriesRef, key uint64, p *SlotSet) bo
 	return p.has(key) && !c.isUncounted(ref)
 }
 
-// scan sums the series counts of all slots in the set. The caller holds mu.
-func (c *seriesCounter) scan(p *SlotSet) (in int64) {
-	for at, n := range c.slots {
-		if p.has(uint64(at)) {
-			in += int64(n)
-		}
-	}
-	return in
-}
-
 // uncount excludes a series from the quota.
-func (c *seriesCounter) uncount(ref storage.SeriesRef, ls labels.Labels) {
+func (c *seriesCounter) uncount(ref storage.SeriesRef, ls labels.Labels, isRefused bool) {
 	at := c.placeOf(ls)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if _, known := c.uncounted[ref]; known {
-		return
+	if _, known := c.forgetUncounted(ref); !known {
+		c.add(at, -1)
+	}
+	if isRefused {
+		c.refused.add(at, 1)
 	}
 	if c.uncounted == nil {
-		c.uncounted = map[storage.SeriesRef]place{}
+		c.uncounted = map[storage.SeriesRef]uncountedSeries{}
 	}
-	c.uncounted[ref] = at
+	c.uncounted[ref] = uncountedSeries{at, isRefused}
 	c.uncountedLen.Store(int64(len(c.uncounted)))
-	c.add(at, -1)
 }
 
 // isUncounted reports whether a series is excluded from the quota.
@@ -209,11 +184,15 @@ func (c *seriesCounter) isUncounted(ref storage.SeriesRef) bool {
 // forgetUncounted removes a series from the set of series that are excluded from the quota. The
 // caller holds mu.
 func (c *seriesCounter) forgetUncounted(ref storage.SeriesRef) (at place, known bool) {
-	if at, known = c.uncounted[ref]; known {
+	s, known := c.uncounted[ref]
+	if known {
 		delete(c.uncounted, ref)
 		c.uncountedLen.Store(int64(len(c.uncounted)))
 	}
-	return at, known
+	if s.isRefused {
+		c.refused.add(s.at, -1)
+	}
+	return s.at, known
 }
 
 // recount makes an excluded series count towards the quota again.

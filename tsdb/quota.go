@@ -86,6 +86,17 @@ func (q Quota) limit(series int64, hasMargin, replicated bool) float64 {
 	return most
 }
 
+// headFactor is the multiple of a limit that the counted and the refused series in a head may reach together. A replica
+// that has free places while the others are full stores new series of every request, and DB.Uncount frees these places
+// again, so its head would otherwise grow without limit. At the bound it also refuses the samples of refused series,
+// which therefore leave the head.
+const headFactor = 2
+
+// isFull reports whether a result of Quota.limit leaves no room for another series.
+func isFull(counted, refused, limit float64) bool {
+	return counted >= limit || counted+refused >= headFactor*limit
+}
+
 // isLimited reports whether the tenant has a limit on all its series, or on the series of a metric.
 func (q Quota) isLimited() bool { return q.Series > 0 || q.PerMetric != nil }
 
@@ -137,7 +148,7 @@ func (e *engine) checkQuota(raw string, hash uint64, replicated bool) Outcome {
 	switch {
 	case e.isMetricFull(q, raw, counted, replicated):
 		outcome = MetricLimit
-	case q.Series > 0 && float64(counted) >= q.limit(q.Series, false, replicated):
+	case q.Series > 0 && isFull(float64(counted), float64(e.counter.refusedIn(q.Slots)), q.limit(q.Series, false, replicated)):
 		outcome = SeriesLimit
 	}
 	if outcome != Stored && g.readmitting.Load() { // the series may be about to get its place back, so the refusal must be retryable
@@ -194,7 +205,7 @@ func (d *DB) Uncount(ctx context.Context, key Key, share Share) error {
 	refs, ok := app.(storage.GetRef)
 	for share.Reset(); ok && share.Next(); {
 		if ref, _ := refs.GetRef(viewLabels(share.Labels()), share.Hash()); ref != 0 {
-			e.counter.uncount(ref, viewLabels(share.Labels()))
+			e.counter.uncount(ref, viewLabels(share.Labels()), true)
 		}
 	}
 	if err := app.Rollback(); err != nil {

@@ -19,7 +19,7 @@ func (e *engine) isMetricFull(q Quota, raw string, counted int64, replicated boo
 	}
 	name := viewString(raw).Get(model.MetricNameLabel)
 	limit := q.PerMetric(name)
-	return limit > 0 && e.counter.metricAmong(name, counted) >= q.limit(limit, true, replicated)
+	return limit > 0 && isFull(e.counter.metricAmong(name, counted), e.counter.refusedOfMetric(name, q.Slots), q.limit(limit, true, replicated))
 }
 
 // SeriesByMetric estimates how many of a tenant's series in a set of slots, which may be nil, belong to each metric. Its

@@ -1,0 +1,52 @@
+package tsdb
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// limitsOfTen has both kinds of series limit, each for ten series of the metric up.
+func limitsOfTen() map[string]Quota {
+	return map[string]Quota{
+		"active_series":     {Series: 10, Slots: whole(64)},
+		"series_per_metric": {Series: 100, PerMetric: limitUp(10), Slots: whole(64)},
+	}
+}
+
+// storeRefused plays a replica with free places while the other replicas are full: it gets 30 requests with five new series
+// each, and is told to uncount all of them. It returns the number of stored samples.
+func storeRefused(t *testing.T, db *DB) (stored int) {
+	t.Helper()
+	all := hosts(200, start.UnixMilli(), 1)[50:]
+	for ; len(all) > 0; all = all[5:] {
+		stored += countOutcomes(write(t, db, false, all[:5]...), Stored)
+		require.NoError(t, db.Uncount(t.Context(), acme, shareOf(all[:5]...)))
+	}
+	return stored
+}
+
+// storeReplicated appends series that another replica has stored, and returns the number of stored samples.
+func storeReplicated(t *testing.T, db *DB, all []series) int {
+	t.Helper()
+	share := shareOf(all...)
+	out := make([]Outcome, share.size())
+	_, _, err := db.Append(t.Context(), acme, share, true, true, out)
+	require.NoError(t, err)
+	return countOutcomes(out, Stored)
+}
+
+func TestUncountedSeriesCannotFillTheHead(t *testing.T) {
+	for name, q := range limitsOfTen() {
+		t.Run(name, func(t *testing.T) {
+			db, at := quotaDB(t, &q), start.UnixMilli()
+			mustStore(t, db, hosts(4, at, 1)...)
+			require.Equal(t, 16, storeRefused(t, db))
+			mustStore(t, db, hosts(4, at+1, 1)...)
+			require.Equal(t, 10, storeReplicated(t, db, hosts(10, at+2, 1)))
+			if q.PerMetric != nil {
+				mustStore(t, db, series{metric("other"), []sample{{at, 1}}})
+			}
+		})
+	}
+}
