@@ -111,6 +111,8 @@
 //   - rested.json: a marker that an idle tenant needs no WAL replay
 //   - salvaged-series.gz: the series that keep their place in the series limit after a power cut or an early
 //     compaction, as a gzipped gob stream of encoded label sets
+//   - refused-series.bin: the ring keys (8 bytes, little-endian) of the series that did not count towards the series
+//     limit when the tenant was closed
 //   - chunks-orphaned: a marker that the next opening must rebuild chunks_head/, because the WAL no longer lists all
 //     of its series
 //   - logs-repairing, logs-incomplete: markers that the logs may have lost records, before and after the gap is

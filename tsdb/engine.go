@@ -240,6 +240,7 @@ func (e *engine) close() (err error) {
 	if err := e.db.Close(); err != nil {
 		return fmt.Errorf("close TSDB: %w", err)
 	}
+	e.saveRefused()
 	if hook := e.cfg.Fsync; hook != nil {
 		for _, name := range logDirs {
 			_, _ = syncSegments(filepath.Join(e.dir, name), 0, hook) // the TSDB has fsynced these files

@@ -210,6 +210,9 @@ func (t *tenant) open(s Settings, closed bool) (e *engine, err error) {
 		}
 		t.mu.Unlock()
 	}
+	if err := e.restoreRefused(d.ctx); err != nil {
+		d.cfg.Log.Warn("failed to read refused series, the series limit counts them", "tenant", s.Tenant, "err", err)
+	}
 	if err := e.readmit(d.ctx); err != nil {
 		return nil, errors.Join(err, e.close())
 	}

@@ -184,7 +184,7 @@ func skipSample(share Share) bool {
 // Uncount excludes series from the quota after the write was refused overall because of the
 // tenant's limit, even though this replica may have stored them. Their samples are kept. The next
 // sample of such a series is accepted only if the limit allows a new series, and the series is then
-// counted again. After a restart, all series are counted.
+// counted again. After a crash, all series are counted.
 func (d *DB) Uncount(ctx context.Context, key Key, share Share) error {
 	t, err := d.find(key)
 	if err != nil {

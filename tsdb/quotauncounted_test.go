@@ -50,3 +50,23 @@ func TestUncountedSeriesCannotFillTheHead(t *testing.T) {
 		})
 	}
 }
+
+func TestRefusedSeriesTakeNoPlacesAfterARestart(t *testing.T) {
+	for name, q := range limitsOfTen() {
+		t.Run(name, func(t *testing.T) {
+			cfg := Config{Dir: t.TempDir(), MinFree: -1, ChunkFileBytes: 1 << 20, Now: newClock(start).now, Quota: func(Key) Quota { return q }}
+			db, at := reopenDB(t, cfg), start.UnixMilli()
+			mustStore(t, db, hosts(4, at, 1)...)
+			storeRefused(t, db)
+			for range 2 {
+				closeDB(t, db)
+				db = reopenDB(t, cfg)
+				mustStore(t, db, hosts(4, at, 1)...)
+			}
+			// This replica has missed six established series, and another replica is down.
+			require.Equal(t, 10, storeReplicated(t, db, hosts(10, at+1, 1)))
+			require.EqualValues(t, 10, engineOf(t, db).counter.total)
+			require.NoFileExists(t, engineOf(t, db).refusedPath())
+		})
+	}
+}
