@@ -9,6 +9,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -170,7 +171,10 @@ func (r *Limiter) Refund(id string, incarnation uint64, samples int) {
 	}
 	x.offered.subtract(now, float64(samples))
 	if x.limits.SamplesPerSecond > 0 {
-		x.credit = min(x.credit+uint64(samples), uint64(burst(x.limits)))
+		// Without a leader, a request can overdraw the local bucket, which then refuses requests despite any credit.
+		repaid := min(float64(samples), math.Ceil(max(-x.samples.level, 0)))
+		x.samples.level += repaid
+		x.credit = min(x.credit+uint64(samples)-uint64(repaid), uint64(burst(x.limits)))
 	}
 }
 

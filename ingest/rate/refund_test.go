@@ -2,6 +2,7 @@ package rate
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -73,4 +74,18 @@ func TestTheCreditIsOneBurstOfOneIncarnation(t *testing.T) {
 	require.NoError(t, b.nodes[0].Admit("a", b.tenant))
 	b.nodes[0].Refund("a", b.tenant.Incarnation-1, 50)
 	require.Zero(t, b.nodes[0].known("a").credit)
+}
+
+func TestARefundPaysTheDebtOfANodeWithoutALeader(t *testing.T) {
+	b := newLeaseBed(t, 1, limits.Values{SamplesPerSecond: 100, BurstSamples: 1000})
+	b.clock.Advance(2 * partsAge)
+	for second := range 20 {
+		require.True(t, b.sendPartlyRefused(0, 50, 1950), "second %d", second)
+		b.clock.Advance(time.Second)
+	}
+	stored := 0
+	for stored < 100_000 && b.sendPartlyRefused(0, 499, 1) {
+		stored += 499
+	}
+	require.LessOrEqual(t, stored, 2*1000+499, "the bucket, the credit and one request")
 }
