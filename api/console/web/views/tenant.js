@@ -150,6 +150,7 @@ function Settings({ of, id }) {
           ${row('promoted OTLP attributes', 'otlp.promote_resource_attributes', (names) => names.join(', ') || 'none')}
           ${row('OTLP scopes', 'otlp.promote_scope_metadata', (on) => on ? 'promoted' : 'not promoted')}
           ${row('relabel rules', 'relabel', (rules) => rules.length || 'none')}
+          ${row('rules also read', 'rules.also', (ids) => ids.includes('*') ? 'all tenants' : ids.join(', '))}
         </dl><${Command} text=${'muster tenant show ' + shellWord(id)} /></div>`
     }}<//><//>`
 }
