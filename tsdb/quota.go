@@ -109,18 +109,20 @@ type QuotaUse struct {
 	Key
 	// Series is the estimated number of the tenant's active series across the cluster.
 	Series float64
-	// Limit is the tenant's active series limit.
+	// Limit is the tenant's active series limit, or zero.
 	Limit int64
+	// FullestMetric is the highest fraction that a metric uses of its own limit.
+	FullestMetric float64
 }
 
 // Quotas returns the usage of each open tenant that has a quota and whose series count this store
 // can estimate.
 func (u Usage) Quotas() (all []QuotaUse) {
 	for _, t := range u.d.all() {
-		if q := u.d.cfg.Quota(t.key); q.Series > 0 && q.applies() {
+		if q := u.d.cfg.Quota(t.key); q.applies() {
 			t.ifOpen(func(e *engine) {
 				counted := float64(e.counter.countIn(q.Slots))
-				all = append(all, QuotaUse{t.key, counted * float64(q.Slots.slots) / float64(q.Slots.counted), q.Series})
+				all = append(all, QuotaUse{t.key, counted * float64(q.Slots.slots) / float64(q.Slots.counted), q.Series, e.fullestMetric(q)})
 			})
 		}
 	}

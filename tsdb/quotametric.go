@@ -34,6 +34,20 @@ func (u Usage) SeriesByMetric(ctx context.Context, key Key, slots *SlotSet) (ser
 	return series, nil
 }
 
+// fullestMetric estimates the highest fraction that a metric uses of its limit across the cluster.
+func (e *engine) fullestMetric(q Quota) (fullest float64) {
+	if q.PerMetric == nil {
+		return 0
+	}
+	series, _ := e.seriesByMetric(context.Background(), q.Slots) // an unreadable head reports no use
+	for name, n := range series {
+		if limit := q.PerMetric(name); limit > 0 {
+			fullest = max(fullest, n/q.Slots.Share()/float64(limit))
+		}
+	}
+	return fullest
+}
+
 func (e *engine) seriesByMetric(ctx context.Context, slots *SlotSet) (map[string]float64, error) {
 	ix, err := e.db.Head().Index()
 	if err != nil {

@@ -52,6 +52,7 @@ func TestOnlyTheFullMetricLosesSeries(t *testing.T) {
 	requireCountsOfAScan(t, db, map[string]float64{"up": 10, "other": 3})
 
 	require.NoError(t, db.Uncount(t.Context(), acme, shareOf(hosts(1, at, 1)...)))
+	require.Equal(t, []QuotaUse{{Key: acme, Series: 12, FullestMetric: 0.9}}, db.Usage().Quotas())
 	requireCountsOfAScan(t, db, map[string]float64{"up": 9, "other": 3})
 	mustStore(t, db, hosts(11, at+2, 1)[10:]...)
 	expect(t, write(t, db, false, hosts(2, at+3, 1)...), MetricLimit, Stored)

@@ -15,7 +15,7 @@ var limitUsedDesc = prometheus.NewDesc("muster_tenant_limit_used_ratio",
 
 // Collector exports the usage of tenants that are close to a limit or have reached it.
 type Collector struct {
-	// Series returns the tenants' usage of their active series limits.
+	// Series returns the tenants' usage of their series limits.
 	Series func() []tsdb.QuotaUse
 	// Rates calls visit with the used fraction of each tenant's rate limits.
 	Rates func(visit func(tenant, limit string, used float64))
@@ -32,7 +32,10 @@ func (c Collector) Collect(ch chan<- prometheus.Metric) {
 		}
 	}
 	for _, use := range c.Series() {
-		export(use.Tenant, "active_series", use.Series/float64(use.Limit))
+		if use.Limit > 0 {
+			export(use.Tenant, "active_series", use.Series/float64(use.Limit))
+		}
+		export(use.Tenant, "series_per_metric", use.FullestMetric)
 	}
 	c.Rates(export)
 }

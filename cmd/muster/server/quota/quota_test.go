@@ -62,7 +62,11 @@ func TestOnlyTenantsNearALimitAreExported(t *testing.T) {
 	reg := prometheus.NewPedanticRegistry()
 	reg.MustRegister(Collector{
 		Series: func() []tsdb.QuotaUse {
-			return []tsdb.QuotaUse{{Key: tsdb.Key{Tenant: "low"}, Series: 79, Limit: 100}, {Key: tsdb.Key{Tenant: "near"}, Series: 80, Limit: 100}}
+			return []tsdb.QuotaUse{
+				{Key: tsdb.Key{Tenant: "low"}, Series: 79, Limit: 100},
+				{Key: tsdb.Key{Tenant: "near"}, Series: 80, Limit: 100},
+				{Key: tsdb.Key{Tenant: "wide"}, Series: 80, FullestMetric: 0.9},
+			}
 		},
 		Rates: func(visit func(tenant, limit string, used float64)) {
 			visit("low", "samples_per_second", 0.5)
@@ -76,7 +80,7 @@ func TestOnlyTenantsNearALimitAreExported(t *testing.T) {
 	for _, m := range families[0].GetMetric() {
 		got[m.GetLabel()[1].GetValue()+" "+m.GetLabel()[0].GetValue()] = m.GetGauge().GetValue()
 	}
-	require.Equal(t, map[string]float64{"near active_series": 0.8, "over samples_per_second": 1.5}, got)
+	require.Equal(t, map[string]float64{"near active_series": 0.8, "over samples_per_second": 1.5, "wide series_per_metric": 0.9}, got)
 }
 
 func TestSeriesArriveForFiveMinutesAfterAMove(t *testing.T) {
