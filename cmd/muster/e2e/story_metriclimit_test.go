@@ -183,3 +183,28 @@ func TestSeriesPerMetricIsAppliedAsAWholeOrRefused(t *testing.T) {
 		}
 	})
 }
+
+func TestAReplicaThatMissedTheAdmittedSeriesStaysBounded(t *testing.T) {
+	const limit, requests = 100, 20
+	for _, flag := range []string{"--active-series", "--series-per-metric"} {
+		t.Run(flag, func(t *testing.T) {
+			inBubble(t, func(t *testing.T) {
+				b := slottedBed(t, 3, 3, fewSlots)
+				b.cli(0, "tenant", "create", "pay", flag, fmt.Sprint(limit))
+				b.stop(2)
+				time.Sleep(10 * time.Second)
+				b.write(0, "pay", batch("junk", limit, time.Now().UnixMilli())...)
+				time.Sleep(time.Minute) // the share for the stopped node expires
+				b.start(2)
+				b.settle()
+				for k := 1; k <= requests; k++ {
+					time.Sleep(time.Second)
+					fresh := batch("junk", (k+1)*limit, time.Now().UnixMilli())[k*limit:]
+					status, text := b.post(0, "pay", snappy.Encode(nil, body(fresh...)))
+					require.Equal(t, http.StatusBadRequest, status, text)
+				}
+				require.LessOrEqual(t, b.query(0, "-t", "pay", `count(last_over_time(junk[1h]))`)["{}"], float64(3*limit))
+			})
+		})
+	}
+}
