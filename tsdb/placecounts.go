@@ -19,6 +19,7 @@ type placeCounts struct {
 	total    int64            // sum of the counts in slots, and also in metrics
 	lastPart *SlotSet         // slot set most recently passed to in
 	inPart   int64            // cached number of series in lastPart
+	outside  map[uint64]int32 // for some metrics, the number of series that are not in lastPart
 }
 
 // add adds n to the series counts of a slot and a metric.
@@ -29,6 +30,8 @@ func (c *placeCounts) add(at place, n int32) {
 	}
 	if c.lastPart != nil && c.lastPart.has(at.key) {
 		c.inPart += int64(n)
+	} else if _, known := c.outside[at.metric]; known {
+		c.outside[at.metric] += n
 	}
 	c.total += int64(n)
 	addCount(c.slots, uint16(at.key%maxSlots), n)
@@ -52,6 +55,7 @@ func (c *placeCounts) among(metric uint64, n int64) float64 {
 func (c *placeCounts) in(p *SlotSet) int64 {
 	if c.lastPart != p {
 		c.lastPart, c.inPart = p, c.scan(p)
+		c.outside = map[uint64]int32{}
 	}
 	return c.inPart
 }

@@ -148,7 +148,7 @@ func (e *engine) checkQuota(raw string, hash uint64, replicated bool) Outcome {
 	}
 	outcome, counted := Stored, e.counter.countIn(q.Slots)
 	switch {
-	case e.isMetricFull(q, raw, counted, replicated):
+	case e.isMetricFull(q, raw, replicated):
 		outcome = MetricLimit
 	case q.Series > 0 && isFull(float64(counted), float64(e.counter.refusedIn(q.Slots)), q.limit(q.Series, false, replicated)):
 		outcome = SeriesLimit

@@ -5,21 +5,68 @@ import (
 	"fmt"
 
 	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
 )
 
 // The counts per metric are not stored. After a crash, the WAL replay restores them with the head's series, so every
 // acknowledged series keeps its place. A replica that was down accepts the series that it has missed like new series, and
 // repair fetches the samples that it refuses.
 
-// isMetricFull reports whether the metric of a new series has reached its limit. counted is the number of series in the
-// quota's slots. The check has a margin, because a limit per metric is often too small for an even spread over the slots.
-func (e *engine) isMetricFull(q Quota, raw string, counted int64, replicated bool) bool {
+// isMetricFull reports whether the metric of a new series has reached its limit. The check has a margin, because a limit
+// per metric is often too small for an even spread over the slots.
+func (e *engine) isMetricFull(q Quota, raw string, replicated bool) bool {
 	if q.PerMetric == nil || !canonical(raw) { // the append refuses invalid labels
 		return false
 	}
 	name := viewString(raw).Get(model.MetricNameLabel)
 	limit := q.PerMetric(name)
-	return limit > 0 && isFull(e.counter.metricAmong(name, counted), e.counter.refusedOfMetric(name, q.Slots), q.limit(limit, true, replicated))
+	if limit == 0 {
+		return false
+	}
+	most := q.limit(limit, true, replicated)
+	refused := e.counter.refusedOfMetric(name, q.Slots)
+	atMost, isExact := e.counter.metricIn(name, q.Slots)
+	if !isExact && isFull(atMost, refused, most) {
+		e.countOutside(name, q.Slots)
+		atMost, _ = e.counter.metricIn(name, q.Slots)
+	}
+	return isFull(atMost, refused, most)
+}
+
+// metricIn returns an upper bound for a metric's counted series in the slot set, and whether that is their number.
+func (c *seriesCounter) metricIn(name string, p *SlotSet) (atMost float64, isExact bool) {
+	metric := hashMetric(name)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	hasOnlyThese := c.in(p) == c.total
+	outside, isCounted := c.outside[metric]
+	return float64(c.metrics[metric] - outside), hasOnlyThese || isCounted
+}
+
+// countOutside makes metricIn exact for a metric, until the slot set changes. After a move, the head also has series of
+// other slots. The caller holds the writing lock.
+func (e *engine) countOutside(name string, p *SlotSet) {
+	ix, err := e.db.Head().Index()
+	if err != nil { // the bound stays
+		return
+	}
+	defer ix.Close()
+	refs, err := ix.Postings(context.Background(), model.MetricNameLabel, name)
+	if err != nil {
+		return
+	}
+	c := e.counter
+	var outside int32
+	var builder labels.ScratchBuilder
+	for refs.Next() {
+		if ix.Series(refs.At(), &builder, nil) == nil && !p.has(c.keyOf(builder.Labels().Hash())) && !c.isUncounted(refs.At()) {
+			outside++
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.in(p)
+	c.outside[hashMetric(name)] = outside
 }
 
 // SeriesByMetric estimates how many of a tenant's series in a set of slots, which may be nil, belong to each metric. Its

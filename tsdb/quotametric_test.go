@@ -88,3 +88,21 @@ func TestAStoreWithAQuarterOfTheSlotsRefusesNothingBelowTheLimitOfAMetric(t *tes
 	mustStore(t, db, ownOf(limit)...)
 	require.InDelta(t, 5490, 4*countOutcomes(write(t, db, true, ownOf(2*limit)...), Stored), 4)
 }
+
+// The node has lost half of its slots, but still has their series. Another metric then grows in the remaining slots.
+func TestAMetricKeepsItsRoomAfterANodeHasLostSlots(t *testing.T) {
+	q, at := Quota{PerMetric: limitUp(5000), Slots: whole(64)}, start.UnixMilli()
+	db := quotaDB(t, &q, func(cfg *Config) { cfg.Now = newClock(start).now })
+	mustStore(t, db, hosts(4000, at, 1)...)
+	q.Slots = NewSlotSet(64, func(slot int) bool { return slot < 32 })
+	isMoved := func(s series) bool { return !q.Slots.has(viewLabels(s.labels).Hash()) }
+	var others []series
+	for i := range 20_000 {
+		others = append(others, series{metric("other", "i", fmt.Sprint(i)), []sample{{at, 1}}})
+	}
+	mustStore(t, db, slices.DeleteFunc(others, isMoved)...)
+	mustStore(t, db, slices.DeleteFunc(hosts(4900, at+1, 1), isMoved)...)
+
+	outcomes := write(t, db, false, slices.DeleteFunc(hosts(6000, at+2, 1), isMoved)...)
+	require.Equal(t, 2642, countOutcomes(outcomes, Stored), "half the limit, and four standard deviations")
+}
