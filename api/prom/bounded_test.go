@@ -182,6 +182,18 @@ func TestExpensiveQueriesAreRefusedBeforeTheyAllocate(t *testing.T) {
 	}
 }
 
+func TestARefusalDoesNotShowWhetherAPatternMatchesHiddenSeries(t *testing.T) {
+	h := boundedNode(t)
+	for _, copies := range []int{10, 100, 300, 900} {
+		var codes []int
+		for _, pattern := range []string{`i!~"[0-9]+|x%d"`, `i!~"[a-z]+|x%d"`} {
+			code, _ := post(t, h, "/api/v1/query", url.Values{"query": {`few{` + repeated(copies, pattern) + `}`}, "extra_label": {"team=x"}})
+			codes = append(codes, code)
+		}
+		require.Equal(t, codes[0], codes[1], "%d copies", copies)
+	}
+}
+
 // The worst-case cost of these queries is far above the memory budget, but their actual cost is
 // within it.
 func TestOrdinaryQueriesFit(t *testing.T) {

@@ -32,6 +32,8 @@ func (r *read) postings(ctx context.Context) (index.Postings, error) {
 type fetchingIndex struct {
 	promtsdb.IndexReader
 	read *read
+	// scans counts the matchers that have scanned a label's values.
+	scans int
 	// err is the first error. A subtraction would report it only after it has returned too many series.
 	err error
 }
@@ -51,8 +53,23 @@ func (ix *fetchingIndex) Postings(ctx context.Context, name string, values ...st
 	return found, ix.err
 }
 
+// exactScans is the number of scans in a lookup that are charged only for their matching values. Further scans are charged for
+// all values, or a token that is bound to labels could repeat a pattern until a refusal shows that it matches hidden series.
+const exactScans = 8
+
 func (ix *fetchingIndex) PostingsForLabelMatching(ctx context.Context, name string, match func(string) bool) index.Postings {
-	return ix.merge(ctx, ix.read.index.sections[name], match)
+	unmatched := 0
+	found := ix.merge(ctx, ix.read.index.sections[name], func(value string) bool {
+		matches := match(value)
+		if !matches {
+			unmatched++
+		}
+		return matches
+	})
+	if ix.scans++; ix.scans > exactScans && ix.err == nil {
+		ix.err = ix.read.charge(listCost * unmatched)
+	}
+	return found
 }
 
 func (ix *fetchingIndex) PostingsForAllLabelValues(ctx context.Context, name string) index.Postings {

@@ -9,11 +9,9 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 )
 
-// Memory in bytes that a matcher needs when it scans its label's values: per scanned value, and per
-// selected value.
 const (
-	scannedValueCost  = 16
-	selectedValueCost = 128
+	// valueCost is the memory in bytes that a matcher needs for a value of its label that it scans and selects.
+	valueCost = 144
 	// freeScans is the number of matchers that may scan all values of a label in one index lookup without
 	// reserving memory. Up to this number, the scans need less memory than the series that have those
 	// values, and measuring them would slow down every query.
@@ -64,6 +62,8 @@ func (q *chargedQuerier) LabelValues(ctx context.Context, name string, hints *st
 	return q.ChunkQuerier.LabelValues(ctx, name, hints, ms...)
 }
 
+// charge assumes that a matcher selects all values. Otherwise a refusal would tell a token that is bound to labels
+// whether its pattern matches the values of hidden series.
 func (q *chargedQuerier) charge(ctx context.Context, ms []*labels.Matcher) error {
 	if len(ms) <= freeScans {
 		return nil
@@ -72,25 +72,20 @@ func (q *chargedQuerier) charge(ctx context.Context, ms []*labels.Matcher) error
 	if len(scanning) <= freeScans {
 		return nil
 	}
-	values := map[string][]string{}
+	values := map[string]int{}
+	var costs []int64
 	for _, m := range scanning {
 		if _, ok := values[m.Name]; !ok {
-			var err error
-			if values[m.Name], _, err = q.ChunkQuerier.LabelValues(ctx, m.Name, nil); err != nil {
+			all, _, err := q.ChunkQuerier.LabelValues(ctx, m.Name, nil)
+			if err != nil {
 				return err
 			}
+			values[m.Name] = len(all)
 		}
-		// The index collects the matching values or, if the matcher accepts the empty string, the
-		// non-matching values.
-		cost, inverted := int64(len(values[m.Name]))*scannedValueCost, m.Matches("")
-		for _, v := range values[m.Name] {
-			if err := ctx.Err(); err != nil {
-				return err
-			}
-			if m.Matches(v) != inverted {
-				cost += selectedValueCost
-			}
-		}
+		costs = append(costs, int64(values[m.Name])*valueCost)
+	}
+	slices.Sort(costs)
+	for _, cost := range costs[:len(costs)-freeScans] {
 		if err := q.account.Charge(cost); err != nil {
 			return err
 		}
