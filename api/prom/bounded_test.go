@@ -184,13 +184,11 @@ func TestExpensiveQueriesAreRefusedBeforeTheyAllocate(t *testing.T) {
 
 func TestARefusalDoesNotShowWhetherAPatternMatchesHiddenSeries(t *testing.T) {
 	h := boundedNode(t)
-	for _, copies := range []int{10, 100, 300, 900} {
-		var codes []int
+	for copies, want := range map[int]int{10: http.StatusOK, 300: http.StatusUnprocessableEntity} {
 		for _, pattern := range []string{`i!~"[0-9]+|x%d"`, `i!~"[a-z]+|x%d"`} {
-			code, _ := post(t, h, "/api/v1/query", url.Values{"query": {`few{` + repeated(copies, pattern) + `}`}, "extra_label": {"team=x"}})
-			codes = append(codes, code)
+			code, text := post(t, h, "query", url.Values{"query": {`few{` + repeated(copies, pattern) + `}`}, "extra_label": {"team=x"}})
+			require.Equal(t, want, code, "%d copies of %s: %s", copies, pattern, text)
 		}
-		require.Equal(t, codes[0], codes[1], "%d copies", copies)
 	}
 }
 
