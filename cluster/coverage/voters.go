@@ -13,6 +13,9 @@ type Voters struct {
 	Replicas uint32
 	// Absent counts the replicas that may have acknowledged a value that the poll has not seen. Quorum is 0 if it is unknown.
 	Absent, Quorum int
+	// Copies counts the finished targets, and Copiers has their bits.
+	Copies  int
+	Copiers uint32
 }
 
 // VotersOf returns the Voters of each epoch that can have stored a series' sample, and whether an absent replica may still
@@ -32,6 +35,12 @@ func VotersOf(parts []Part, series ring.Key, t int64, counted []ring.Store, bitO
 			if r.Level != Whole && !slices.Contains(counted, r.Store) {
 				v.Absent++
 				silent = silent || r.Level == Silent
+			}
+		}
+		for _, target := range p.Targets {
+			if target.Level == Whole && v.Copiers&bitOf(target.Store) == 0 { // a store can have several assignments
+				v.Copies++
+				v.Copiers |= bitOf(target.Store)
 			}
 		}
 		all = append(all, v)

@@ -2,6 +2,7 @@ package repair
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -73,4 +74,22 @@ func (b *testCluster) moveToN5() {
 		cmd.Steps = append(cmd.Steps, &clusterpb.SlotStep{Slot: uint32(i), Replicas: []uint32{2, 3, 5}, Quorum: 2, Base: r.Table.At(i).Changed})
 	}
 	b.ApplyAt(time.Now().UnixMilli(), cmd)
+}
+
+// A replica was removed before the conflict. Had it acknowledged 9, the target that replaced it would have a copy.
+func TestAVoteIsDecidedIfARemovedReplicaWasCopied(t *testing.T) {
+	for _, values := range [][]float64{{9, 5, 5}, {5, 9, 5}, {5, 5, 9}} {
+		t.Run(fmt.Sprint(values), func(t *testing.T) {
+			withCopiedEpochs(t, 4, 3, func(t *testing.T, b *testCluster) {
+				replicas := b.Replicas(b.key, contestedLabels)
+				b.remove(b.nodes[slices.IndexFunc(b.nodes, func(p *testNode) bool { return slices.Contains(replicas, p.Store) })])
+				c := b.contest(false, values...)
+				c.closeWindow()
+				c.requireAnswer(5)
+				for _, p := range b.nodes {
+					require.Equal(t, []float64{1, 5}, c.stored(p), p.Name)
+				}
+			})
+		})
+	}
 }

@@ -27,6 +27,9 @@ type Epoch struct {
 	Replicas uint32
 	// Absent counts the other replicas that may have had any value.
 	Absent, Quorum int
+	// Copies counts the nodes that have copied all acknowledged samples of the epoch. Copiers has those that are in the poll.
+	Copies  int
+	Copiers uint32
 }
 
 // Value is one of the values in a poll.
@@ -141,7 +144,13 @@ func (p *Poll) mayBeAcknowledged(v Value) bool {
 	for _, e := range p.Epochs {
 		unknown &^= e.Replicas
 	}
-	return len(p.Epochs) == 0 || slices.ContainsFunc(p.Epochs, func(e Epoch) bool { return size(nodes&e.Replicas|unknown)+e.Absent >= e.Quorum })
+	holders := v.Holders
+	if v.Tied {
+		holders |= p.tied
+	}
+	return len(p.Epochs) == 0 || slices.ContainsFunc(p.Epochs, func(e Epoch) bool {
+		return size(nodes&e.Replicas|unknown)+e.Absent >= e.Quorum && size(holders&e.Copiers) == e.Copies
+	})
 }
 
 // margin returns how many more nodes vote for v than have only o.

@@ -54,7 +54,7 @@ func TestAPollIsCertainOnlyOfValuesThatCannotHaveBeenRefused(t *testing.T) {
 
 // Nodes 0 and 1 vote for 5, and nodes 2 to 4 for 9.
 func TestVotesFromDifferentEpochsDoNotAddUp(t *testing.T) {
-	retries := []Epoch{{0b00111, 0, 2}, {0b01011, 0, 2}, {0b10011, 0, 2}}
+	retries := []Epoch{{0b00111, 0, 2, 0, 0}, {0b01011, 0, 2, 0, 0}, {0b10011, 0, 2, 0, 0}}
 	for _, c := range []struct {
 		name     string
 		poll     Poll
@@ -63,8 +63,10 @@ func TestVotesFromDifferentEpochsDoNotAddUp(t *testing.T) {
 		{"five replicas", Poll{Quorum: 3}, []bool{true, false}},
 		{"unknown epochs", Poll{Quorum: 2}, []bool{false, false}},
 		{"a retry in each epoch", Poll{Quorum: 2, Epochs: retries}, []bool{false, true}},
-		{"a quorum for each value", Poll{Quorum: 2, Epochs: append(retries, Epoch{0b01101, 0, 2})}, []bool{false, false}},
-		{"an absent replica", Poll{Quorum: 2, Epochs: append(retries, Epoch{0b01001, 1, 2})}, []bool{false, false}},
+		{"a quorum for each value", Poll{Quorum: 2, Epochs: append(retries, Epoch{0b01101, 0, 2, 0, 0})}, []bool{false, false}},
+		{"an absent replica", Poll{Quorum: 2, Epochs: append(retries, Epoch{0b01001, 1, 2, 0, 0})}, []bool{false, false}},
+		{"a copy without the value", Poll{Quorum: 2, Epochs: append(retries, Epoch{0b01001, 1, 2, 1, 0b00010})}, []bool{false, true}},
+		{"a copy with the value", Poll{Quorum: 2, Epochs: append(retries, Epoch{0b01001, 1, 2, 1, 0b10000})}, []bool{false, false}},
 		{"voters of no known epoch", Poll{Quorum: 2, Epochs: retries[:1]}, []bool{false, false}},
 	} {
 		p := c.poll
