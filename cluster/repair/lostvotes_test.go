@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/tsdb/diff"
 )
 
 // n2 and n3 acknowledged 5, and n3 has lost it in a gap. The refused 9 is on n1 and, after a move, on n4.
@@ -84,6 +85,11 @@ func TestAVoteIsDecidedIfARemovedReplicaWasCopied(t *testing.T) {
 				replicas := b.Replicas(b.key, contestedLabels)
 				b.remove(b.nodes[slices.IndexFunc(b.nodes, func(p *testNode) bool { return slices.Contains(replicas, p.Store) })])
 				c := b.contest(false, values...)
+				for i, p := range c.replicas {
+					if values[i] == 5 { // as the write path does for a conflict
+						p.healer.Refused(b.key.Tenant, []int64{diff.MinuteOf(c.at.UnixMilli())})
+					}
+				}
 				c.closeWindow()
 				c.requireAnswer(5)
 				for _, p := range b.nodes {

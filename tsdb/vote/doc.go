@@ -6,9 +6,9 @@
 // value is on fewer nodes. A node votes only for values that it received from a sender: if fetched
 // samples counted, a repair could give the refused value a majority.
 //
-// A retry just before and after a move of its slot can leave a refused value on two nodes. Only a repair knows the epochs, and
-// outvotes a value that had a quorum in none. Until its ruling, queries report a tie. If both nodes were also replicas in one epoch since the
-// timestamp, either value can have been acknowledged, and the tie stays.
+// A retry just before and after a move of its slot can leave a refused value on two nodes. Only a repair knows the epochs,
+// and outvotes a value that had a quorum in none. Until its ruling, queries report a tie. If both nodes were also replicas
+// in one epoch since the timestamp, either value can have been acknowledged, and the tie stays.
 //
 // A repair stores the result of a poll as rulings: chunks with one sample and a Mark, in a block of
 // their own. No existing file changes, so a crash leaves either the ruling or the difference that
