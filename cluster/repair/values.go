@@ -85,6 +85,7 @@ func (f *windowFetch) poll(ctx context.Context, d dispute, each func(conflict) e
 	if err != nil {
 		return err
 	}
+	marks := f.cfg.Watermarks.Answer(d.key) // first, so that the querier has the samples that they claim
 	ours, err := f.cfg.Data.RepairQuerier(d.key, period.Begin, period.End)
 	if err != nil {
 		return err
@@ -95,7 +96,9 @@ func (f *windowFetch) poll(ctx context.Context, d dispute, each func(conflict) e
 	for _, m := range st.Members() {
 		copies[ring.Store(m.GetStore())] = []coverage.Copy{{Node: ring.Store(m.GetStore()), Silent: true}}
 	}
-	copies[self] = []coverage.Copy{coverage.CopyOf(self, read.StoreAnswer(nil, f.cfg.Data.Status(d.key)), st.ReachOf(tenant))}
+	own := read.StoreAnswer(nil, f.cfg.Data.Status(d.key))
+	own.Watermarks = marks
+	copies[self] = []coverage.Copy{coverage.CopyOf(self, own, st.ReachOf(tenant))}
 	holders := coverage.Stores(st, tenant, period)
 	for _, p := range f.peers(st) {
 		if f.timedOut[p.node] || !holders[p.store] && !slices.Contains(d.sources, p.node) {
