@@ -129,5 +129,5 @@ func pushAsTheManualSays(t *testing.T, index int, path string) {
 	cmd.Dir = b.dir
 	out, err := cmd.CombinedOutput()
 	require.NoError(t, err, "%s", out)
-	require.Contains(t, fmt.Sprint(b.query(0, "-t", "team-a", matchIn(t, section, "alert on `(.*?)`")+" < 600")), "backup")
+	require.Empty(t, b.query(0, "-t", "team-a", matchIn(t, section, cronAlertRow)))
 }
