@@ -111,7 +111,8 @@ func (c *Coverage) summarise(parts iter.Seq[coverage.Part]) *sourceResult {
 	j := &sourceResult{}
 	for p := range parts {
 		lost := p.Verdict == coverage.Lost || p.Verdict == coverage.Accepted
-		if !lost {
+		isEmpty := p.Span != nil && p.Span.Closed != 0 && c.planner.IsEmpty(p.Span) // no query reads it, and no node copies it
+		if !lost && !isEmpty {
 			c.limitTolerance(p)
 		}
 		f, ok := c.faultOf(p)
