@@ -157,7 +157,7 @@ func (b Block) readAll(ctx context.Context, visit func(labels.Labels, []chunks.M
 		return err
 	}
 	defer ix.Close()
-	samples, err := open.Chunks()
+	samples, err := open.chunksToCheck(visit != nil)
 	if err != nil {
 		return err
 	}
