@@ -49,5 +49,5 @@ func (s clusterView) checkBlocks() check {
 	if len(s.textsOf(alarmClosedTenant)) > 0 {
 		next = "see the logs of these nodes"
 	}
-	return result("blocks", "no block is damaged", nil, next)
+	return result("blocks", "no node has reported damage; muster bucket verify reads the bucket's checksums", nil, next)
 }
