@@ -18,7 +18,7 @@ import (
 // harmless matches the commands that change neither placement nor data.
 var harmless = regexp.MustCompile(`^(server|query|console|top|demo|health|selftest|completion|version|(tenant token|token|cert|secret) .*|` +
 	`cluster (status|members|events|blocks|verify|queries|forget-founder|transfer-leader)|ring (list|show|plan|simulate)|` +
-	`tenant (list|show|ring|usage|relabel|metrics|export|unpack)|series deletions|bucket (imports|losses|withdraw-loss)|rules (list|show|delete|backfill)|settings show|snapshot (save|inspect))$`)
+	`tenant (list|show|ring|usage|relabel|metrics|export|unpack)|series deletions|bucket (imports|verify|losses|withdraw-loss)|rules (list|show|delete|backfill)|settings show|snapshot (save|inspect))$`)
 
 // TestEachCommandThatChangesPlacementOrDataHasAnAction compares the list of actions in doc.go
 // with the actions' code, and with the commands in the generated reference.

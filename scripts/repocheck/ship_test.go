@@ -20,6 +20,7 @@ var shipJobs = map[string][]string{
 	"ship":          {"ship/layout"},
 	"ship/listing":  {"ship/layout", "ship"},
 	"ship/importer": {"ship/layout"},
+	"ship/verify":   {"ship/layout"},
 	"ship/rewrite":  {"ship/layout", "ship", "ship/listing", "ship/importer"},
 }
 

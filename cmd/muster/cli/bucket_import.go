@@ -25,7 +25,7 @@ import (
 )
 
 func bucketCommand(std stdio) *cli.Command {
-	return &cli.Command{Name: "bucket", Usage: "add blocks to the bucket, erase deleted series from it, and take it over after a recovery", Subcommands: []*cli.Command{{
+	return &cli.Command{Name: "bucket", Usage: "add blocks to the bucket, erase deleted series from it, verify it, and take it over after a recovery", Subcommands: []*cli.Command{{
 		Name:  "import",
 		Usage: "import blocks of Prometheus, Thanos, Cortex or Mimir, or an export of VictoriaMetrics, into a tenant, and wait until they can be queried",
 		Description: "SOURCE is a directory of blocks, one block, or a file with VictoriaMetrics' JSON lines, plain or\n" +
@@ -50,7 +50,7 @@ func bucketCommand(std stdio) *cli.Command {
 			im := &importRun{c: c, std: std, Tenant: c.String("tenant"), DryRun: c.Bool("dry-run")}
 			return explainFullDisk(im.run(c.Args().First()))
 		},
-	}, bucketImportsCommand(std), bucketUndoImportCommand(std), bucketEraseCommand(std), bucketTakeOverCommand(std), bucketLossesCommand(std), bucketWithdrawLossCommand(std)}}
+	}, bucketImportsCommand(std), bucketUndoImportCommand(std), bucketEraseCommand(std), bucketVerifyCommand(std), bucketTakeOverCommand(std), bucketLossesCommand(std), bucketWithdrawLossCommand(std)}}
 }
 
 // importRun is the import into one tenant. Its exported fields are the JSON output.

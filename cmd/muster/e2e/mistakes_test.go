@@ -126,6 +126,7 @@ var offlineMistakes = []mistake{
 	{verb: "ring simulate", usage: "--nodes 0|--slots 12|--weights a"},
 	{verb: "snapshot inspect", good: "DIR/a.snapshot", notFound: "DIR/nosuch", usage: "DIR/field.yaml"},
 	{verb: "tenant unpack", good: "DIR DIR/plain", notFound: "DIR/nosuch DIR/plain"},
+	{verb: "bucket verify", good: "--objstore.config x", notFound: "--objstore.config '{type: FILESYSTEM, config: {directory: DIR/nosuch}}'", usage: " |--objstore.config x|--objstore.config a --objstore.config-file b|--objstore.config x --tenant ''"},
 	{verb: "secret new"},
 	{verb: "demo", usage: "--nodes 0"},
 	{verb: "health"}, // the health command contacts a server but needs no authentication

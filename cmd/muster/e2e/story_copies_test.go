@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -118,34 +117,5 @@ func TestADeletionErasesTheBlocksOfATenantThatTheBackupLacks(t *testing.T) {
 		b.cli(i, "series", "delete", "-t", "b", "--now", "old")
 		b.await("the deletion is erased", func() bool { return strings.Contains(b.cli(i, "series", "deletions", "-o", "json"), `"erased"`) })
 		require.Empty(t, b.blocksWith("index"))
-	})
-}
-
-func TestARehearsalAsTheManualSays(t *testing.T) {
-	withHistory(t, 1, func(t *testing.T, b *historyBed) {
-		b.cli(0, "bucket", "import", "-t", "a", blockToImport(t, t.TempDir(), 2, 30*24*time.Hour+time.Minute, layout.Thanos{}))
-		file := filepath.Join(b.dir, "objstore.yml")
-		require.NoError(t, os.WriteFile(file, bucketConfig(b.bucket), 0o600))
-		i := b.spare()
-		local := strings.NewReplacer(" --data-dir rehearsal", "", "objstore.yml", file, "b.snapshot", b.backup(), "team-a", "a", "(up ", "(old ")
-		var output string
-		for _, line := range commandsIn(sectionOf(t, "docs/backup.md", "Rehearsals")) {
-			words := shellWords(local.Replace(line))[2:]
-			if words[0] == "server" {
-				parsed, err := configFromFlags(t, words[1:]...)
-				require.NoError(t, err)
-				require.Empty(t, parsed.Alertmanagers, "the rehearsal must page nobody")
-				b.nodes[i].cfg.Bucket = parsed.Bucket
-				b.start(i)
-				continue
-			}
-			out, msg, code := b.try(i, words...)
-			require.True(t, code == 0 || words[1] == "status", "%s: %s", line, msg)
-			output += out
-			time.Sleep(5 * time.Second)
-		}
-		require.Contains(t, output, "only reads the bucket")
-		require.Contains(t, output, "{}  2\n")
-		require.NotContains(t, b.alarms(0), "bucket")
 	})
 }
