@@ -16,4 +16,11 @@
 // api/clusterstatus judges the status and the verification; status.go and verify.go gather its inputs.
 //
 // Authorize enforces access control for the entire operator door, including the query API.
+//
+// # Why unknown input is refused
+//
+// Unknown fields and parameters get 400. Otherwise the typo ?dryrun=true would make a real change, and If-Match on an
+// unversioned object would go unchecked. Validation uses the served OpenAPI document, so the two cannot diverge. A
+// reused request ID is refused too, because it would return another change's response. In return, a newer client cannot
+// rely on an older cluster ignoring new fields.
 package admin

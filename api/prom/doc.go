@@ -53,4 +53,11 @@
 // Samples older than the tenant's retention exist only in the bucket. If the node reads the
 // bucket, it is one more source of the merge (bucket.go); otherwise a response to a query that
 // reaches further back includes an info message about this.
+//
+// # Why the leader confirms results
+//
+// Writes need no leader, but each query has the leader confirm its slot table. Otherwise a partitioned node could miss a
+// moved slot's new replicas, and still report a complete result. The leader confirms its term with one round of
+// heartbeats per batch of concurrent queries, because a lease would depend on clocks. Without a majority of voters, only
+// partial queries succeed; most results would be incomplete anyway.
 package prom
