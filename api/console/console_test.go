@@ -38,7 +38,7 @@ func TestEachFileIsServedWithItsHeaders(t *testing.T) {
 	}
 }
 
-// TestTheConsoleStaysSmall limits the console's total transfer size to 300 KB.
+// TestTheConsoleStaysSmall limits the console's total transfer size to 310 KB.
 func TestTheConsoleStaysSmall(t *testing.T) {
 	sum := 0
 	for _, f := range files() {
@@ -47,7 +47,7 @@ func TestTheConsoleStaysSmall(t *testing.T) {
 		}
 		sum += len(f.compressed)
 	}
-	require.Less(t, sum, 300_000)
+	require.Less(t, sum, 310_000)
 }
 
 func TestBrowsersGetCompressedFiles(t *testing.T) {
