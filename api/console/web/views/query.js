@@ -3,13 +3,14 @@
 import { html, useEffect, useMemo, useRef, useState } from '../lib/ui.js'
 import { get, prefix } from '../api.js'
 import { allCovered, forTenant } from '../audience.js'
-import { duration, fromField, selectorOf, toField, zoneName } from '../format.js'
+import { duration, selectorOf } from '../format.js'
 import { Failure, Head, Icon, None, Notice, Switch, Tag } from '../parts.js'
 import { Answer } from './answer.js'
 import { Editor, insertText, setText, textOf } from './editor.js'
 import { MetricList } from './metriclist.js'
 import { defaultStep, useQuery } from './queryrun.js'
 import { TenantChoice } from './tenantchoice.js'
+import { TimeFields } from './timefields.js'
 import { setQuery } from '../route.js'
 
 const ranges = [[900, '15 min'], [3600, '1 h'], [21600, '6 h'], [86400, '1 day'], [604800, '7 days'], [2592000, '30 days'], [7776000, '90 days'], [31536000, '1 year']]
@@ -37,10 +38,15 @@ export function Query({ route, me }) {
   const editors = useMemo(() => exprKeys.map(() => ({})), []), focused = useRef(0)
   const [, redraw] = useState() // each result advances the displayed time range
   const [unfolded, setUnfolded] = useState(false) // a narrow screen folds the less common controls
+  const [resets, setResets] = useState(0) // choosing the current period also discards a refused time
   const drafts = () => exprs.map((_, i) => textOf(editors[i]))
   const change = (more, texts = drafts()) => setQuery({
     ...Object.fromEntries(exprKeys.map((key, i) => [key, texts[i]])), queries: texts.length > 1 && texts.length, ...more,
   })
+  const choosePeriod = (seconds) => {
+    setResets(resets + 1)
+    change({ range: seconds, end: '' })
+  }
   const add = () => {
     focused.current = exprs.length
     change({}, [...drafts(), ''])
@@ -57,13 +63,13 @@ export function Query({ route, me }) {
     <section class=${'stack query-controls' + (unfolded ? ' unfolded' : '')}>
       <div class="row">
         <${Switch} label="result format" value=${show} options=${[['graph', 'Graph'], ['table', 'Table']]} onChange=${(v) => change({ show: v })} />
-        ${show === 'graph' && html`<${Switch} label="period" value=${range} options=${ranges.some(([r]) => r === range) ? ranges : [...ranges, [range, duration(range)]]} onChange=${(v) => change({ range: v, end: '' })} />`}
+        ${show === 'graph' && html`<${Switch} label="period" value=${range} options=${ranges.some(([r]) => r === range) ? ranges : [...ranges, [range, duration(range)]]} onChange=${choosePeriod} />`}
         ${end ? html`<button class="button small folded" onClick=${() => change({ end: '' })}>up to now</button>` : html`
           <select aria-label="refresh" class="folded" value=${refresh} onChange=${(e) => change({ refresh: e.target.value })} data-test="refresh">${refreshes.map(([v, name]) => html`<option value=${v}>${name}</option>`)}</select>`}
         <button class="button" aria-expanded=${Boolean(metrics)} onClick=${() => setQuery({ metrics: !metrics })} data-test="list-metrics"><${Icon} name="search" size=${13} />Metrics</button>
         <button class="button unfold" aria-expanded=${unfolded} onClick=${() => setUnfolded(!unfolded)} data-test="options">Options</button>
       </div>
-      <${Period} show=${show} range=${range} end=${end} step=${step} onChange=${change}>
+      <${Period} show=${show} range=${range} end=${end} step=${step} resets=${resets} onChange=${change}>
         ${show === 'graph' && html`<${Switch} label="graph type" value=${stacked} options=${[[false, 'Lines'], [true, 'Stacked']]} onChange=${(v) => setQuery({ stacked: v && 1 })} />`}
       <//>
     </section>
@@ -154,17 +160,11 @@ function Shift({ range, end, onChange }) {
 }
 
 /** Inputs for the query's time range, with a precision of one second, and for its step. */
-function Period({ show, range, end, step, onChange, children }) {
-  const to = end ? end * 1000 : Date.now()
-  const field = (name, ms, choose) => html`
-    <label class="row tight small soft">${name}<input type="datetime-local" step="1" style=${{ width: 'auto' }} value=${toField(ms)} data-test=${name}
-      onChange=${(e) => { const at = fromField(e.target.value) / 1000; if (at) choose(at) }} /></label>`
+function Period({ show, range, end, step, resets, onChange, children }) {
   return html`
     <div class="row folded">
       ${show === 'graph' && html`<${Shift} range=${range} end=${end} onChange=${onChange} />`}
-      ${show === 'graph' && field('from', to - range * 1000, (at) => at < to / 1000 && onChange({ range: Math.round(to / 1000 - at), end: Math.round(to / 1000) }))}
-      ${field(show === 'graph' ? 'to' : 'at', to, (at) => onChange({ end: at }))}
-      <span class="small soft">${zoneName(to)}</span>
+      <${TimeFields} show=${show} range=${range} end=${end} resets=${resets} onChange=${onChange} />
       ${show === 'graph' && html`
         <label class="row tight small soft">step<input key=${step} class="step-field" defaultValue=${step} placeholder=${`auto: ${defaultStep(range)}s`} data-test="step"
           onChange=${(e) => onChange({ step: e.target.value.trim() })} /></label>`}

@@ -1,0 +1,109 @@
+//go:build integration
+
+package e2e
+
+import (
+	"fmt"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/chromedp/cdproto/emulation"
+	"github.com/chromedp/chromedp"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/stretchr/testify/require"
+)
+
+// TestTheQueryPageAppliesOrRefusesInput types, clicks and drags on the query page of a real node.
+func TestTheQueryPageAppliesOrRefusesInput(t *testing.T) {
+	t.Parallel()
+	n := newBed(t, 1, 1)
+	at := time.Now().Add(-time.Hour).Truncate(30 * time.Minute).Add(10 * time.Minute) // between two steps of a week's graph
+	n.write(0, "a",
+		sample{labels.FromStrings("__name__", "up"), at.UnixMilli(), 11},
+		sample{labels.FromStrings("__name__", "requests_total"), at.UnixMilli(), 22})
+	n.query(0, "-t", "a", "up")
+	b := browse(t, openConsole(t, n.nodes[0].cfg.DataDir))
+	b.sees("who", "admin")
+	_, err := chromedp.Call(b.window, emulation.SetTimezoneOverride, emulation.SetTimezoneOverrideParams{TimezoneID: "Asia/Tokyo"})
+	require.NoError(t, err)
+
+	end := at.Unix() + 60
+	for _, c := range []struct {
+		name string
+		run  func(b *browser, end int64)
+	}{
+		{"from and to", eachTimeFieldMovesOneEnd},
+		{"typed dates", typedDatesAreAppliedOrRefused},
+	} {
+		parent := b.t
+		t.Run(c.name, func(t *testing.T) {
+			b.t = t
+			defer func() { b.t = parent }()
+			b.goTo("query")
+			b.do(chromedp.Reload())
+			b.sees("panel", "Enter a query")
+			c.run(b, end)
+		})
+	}
+}
+
+// newYear is 2021-01-05 14:00:00 in Tokyo, in Unix seconds.
+const newYear = 1609822800
+
+// typesTime types into a time field from its first part. The parts are month, day, year, hour, minute, second and AM or PM.
+func (b *browser) typesTime(name, keys string) {
+	b.t.Helper()
+	evaluate[bool](b, `document.activeElement.blur(), true`)
+	b.do(chromedp.Focus(named(name)), chromedp.KeyEvent(keys))
+}
+
+func (b *browser) hasPeriod(from, to int64) {
+	b.t.Helper()
+	b.until(fmt.Sprintf("the period is from %d to %d", from, to), func() bool {
+		return b.parameter("range") == strconv.FormatInt(to-from, 10) && b.parameter("end") == strconv.FormatInt(to, 10)
+	})
+}
+
+func eachTimeFieldMovesOneEnd(b *browser, _ int64) {
+	b.goTo(fmt.Sprintf("query?expr=time()&range=86400&end=%d", newYear))
+	b.sees("last-value", strconv.Itoa(newYear))
+	pick := func(name, value string) { // as the browser's date picker does
+		evaluate[bool](b, fmt.Sprintf(`(async () => {
+			const field = document.querySelector('[data-test=%s]')
+			field.value = %q
+			for (const kind of ['input', 'change']) field.dispatchEvent(new Event(kind, { bubbles: true }))
+			return true
+		})()`, name, value))
+	}
+	pick("from", "2021-01-05T09:00")
+	b.hasPeriod(newYear-5*3600, newYear)
+	pick("to", "2021-01-05T11:00")
+	b.hasPeriod(newYear-5*3600, newYear-3*3600)
+}
+
+func typedDatesAreAppliedOrRefused(b *browser, _ int64) {
+	const day = 86400
+	b.goTo(fmt.Sprintf("query?expr=time()&range=3600&end=%d", newYear))
+	b.sees("last-value", strconv.Itoa(newYear))
+	entries := evaluate[int](b, `history.length`)
+	b.typesTime("from", "12202020\r")
+	b.hasPeriod(newYear-16*day-3600, newYear)
+	require.LessOrEqual(b.t, evaluate[int](b, `history.length`), entries+1, "half-typed dates are not queried")
+
+	b.typesTime("from", "01072021\r")
+	b.sees("time-refused", "must be before")
+	b.screenshot("query-time-refused")
+	b.hasPeriod(newYear-16*day-3600, newYear)
+	b.typesTime("to", "0108")
+	b.do(chromedp.Focus(named("step"))) // leaving the field applies both times
+	b.hasPeriod(newYear+2*day-3600, newYear+3*day)
+	require.Empty(b.t, b.texts("time-refused"))
+
+	for _, keys := range []string{"0231\r", "\b\r"} {
+		b.typesTime("to", keys)
+		b.sees("time-refused", `"to" is not a valid time`)
+		b.do(chromedp.Click(chromedp.CSS("[aria-label=period] button")))
+		b.until("a period replaces the refused time", func() bool { return b.texts("time-refused") == "" })
+	}
+}
