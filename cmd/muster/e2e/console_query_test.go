@@ -202,7 +202,7 @@ func editorAddsLinesAndCompletes(b *browser, view string) {
 }
 
 func queriesAreKeptInTheURL(b *browser) {
-	b.goTo("query?tenant=a&expr=time()&end=1790000000")
+	b.goTo("query?tenant=a&end=1790000000&expr=" + url.QueryEscape("vector(time()) < 1790000000")) // without the point after the last step
 	b.sees("last-value", "1789999995")
 	b.write("step", "1m30s\r")
 	b.sees("last-value", "1789999920")
@@ -217,7 +217,7 @@ func queriesAreKeptInTheURL(b *browser) {
 	b.sees("expression", "2 * 3")
 	b.click("remove-query")
 	b.until("only the second query is left", func() bool { return b.texts("last-value") == "6" })
-	require.Equal(b.t, "#/query?tenant=a&expr=2+*+3&end=1790000000&step=1m30s", evaluate[string](b, `location.hash`))
+	require.Equal(b.t, "#/query?tenant=a&end=1790000000&expr=2+*+3&step=1m30s", evaluate[string](b, `location.hash`))
 
 	b.goTo("query?expr=sum(&expr2=77")
 	b.sees("panel", "parse error")

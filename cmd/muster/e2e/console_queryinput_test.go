@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"fmt"
+	"net/url"
 	"strconv"
 	"testing"
 	"time"
@@ -35,6 +36,7 @@ func TestTheQueryPageAppliesOrRefusesInput(t *testing.T) {
 	}{
 		{"from and to", eachTimeFieldMovesOneEnd},
 		{"typed dates", typedDatesAreAppliedOrRefused},
+		{"young metric", graphsReachTheirEnd},
 	} {
 		parent := b.t
 		t.Run(c.name, func(t *testing.T) {
@@ -106,4 +108,21 @@ func typedDatesAreAppliedOrRefused(b *browser, _ int64) {
 		b.do(chromedp.Click(chromedp.CSS("[aria-label=period] button")))
 		b.until("a period replaces the refused time", func() bool { return b.texts("time-refused") == "" })
 	}
+}
+
+func graphsReachTheirEnd(b *browser, end int64) {
+	for expr, want := range map[string]int64{"up": 11, "time()": end, "last_over_time(up[5m] @ end())": 11} {
+		for _, days := range []int{7, 365} {
+			b.goTo("query")
+			b.sees("panel", "Enter a query")
+			b.goTo(fmt.Sprintf("query?tenant=a&expr=%s&range=%d&end=%d", url.QueryEscape(expr), days*86400, end))
+			b.sees("answer", "complete")
+			require.Equal(b.t, strconv.FormatInt(want, 10), b.texts("last-value"), "%s over %d days", expr, days)
+		}
+	}
+	b.goTo(fmt.Sprintf("query?tenant=a&expr=up&range=604800&end=%d", end))
+	b.pointsAt(0.99, 0.5, "up11")
+	b.screenshot("query-young")
+	b.goTo(fmt.Sprintf("query?tenant=a&expr=up&range=604800&end=%d", end+600))
+	b.sees("answer", "between two steps")
 }

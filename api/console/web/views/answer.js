@@ -9,10 +9,13 @@ import { ResultTable } from './resulttable.js'
 
 const mostLines = 100
 
+/** PromQL's default lookback. A longer step skips samples. */
+const lookbackSeconds = 300
+
 /** The API's warning for a result that exceeds the limit. */
 const truncated = 'results truncated due to limit'
 
-export function Answer({ answer, show, stacked, from, to, step, complete, seconds, received, outdated, onSelect }) {
+export function Answer({ answer, show, stacked, from, lastStep, to, step, complete, seconds, received, outdated, onSelect }) {
   const { resultType, result } = answer.data, warnings = (answer.warnings || []).filter((w) => w !== truncated)
   const cut = answer.warnings?.includes(truncated)
   const series = Array.isArray(result) && resultType !== 'scalar' && resultType !== 'string' ? result : [{ metric: {}, value: result }]
@@ -23,17 +26,19 @@ export function Answer({ answer, show, stacked, from, to, step, complete, second
     ${warnings.map((w) => html`<${Notice} kind="warn" data-test="warning">${w}<//>`)}
     <${Card} title=${cut ? `The first ${exact(series.length)} results` : plural(series.length, 'result')} about=${duration(seconds)} name="answer"
       tools=${html`${state}${series.length > 0 && html`<button class="button small" data-test="csv" title="one row for each sample, with times in UTC" onClick=${download}>Download CSV</button>`}`}>
-      ${series.length === 0 ? html`<${None} icon="search" title="No series match">Check the tenant, the labels and the time range.<//>`
-        : show === 'graph' && resultType === 'matrix' ? html`<${Lines} series=${series} stacked=${stacked} from=${from} to=${to} step=${step} onSelect=${onSelect} />` : html`<${ResultTable} series=${series} />`}
+      ${series.length === 0 ? html`<${None} icon="search" title="No series match">Check the tenant, the labels and the time range.
+        ${step > lookbackSeconds && html`<p class="small">A short-lived series can lie between two steps of ${duration(step)}. Choose a shorter range or step.</p>`}<//>`
+        : show === 'graph' && resultType === 'matrix' ? html`<${Lines} series=${series} stacked=${stacked} from=${from} lastStep=${lastStep} to=${to} step=${step} onSelect=${onSelect} />` : html`<${ResultTable} series=${series} />`}
     <//>
     ${answer.infos?.map((text) => html`<${Notice} data-test="info">${text}<//>`)}`
 }
 
-function Lines({ series, stacked, from, to, step, onSelect }) {
+function Lines({ series, stacked, from, lastStep, to, step, onSelect }) {
   const [only, setOnly] = useState() // a series name, so that the selection survives a refresh
   const { times, lines } = useMemo(() => {
-    const times = Array.from({ length: Math.round((to - from) / step) + 1 }, (_, i) => from + i * step) // includes steps without data
-    const index = (t) => Math.round((t - from) / step)
+    const times = Array.from({ length: Math.round((lastStep - from) / step) + 1 }, (_, i) => from + i * step) // includes steps without data
+    if (to > lastStep) times.push(to)
+    const index = (t) => (t > lastStep ? times.length - 1 : Math.round((t - from) / step))
     const lines = series.slice(0, mostLines).map((s, i) => {
       const values = Array(times.length).fill(null), texts = []
       for (const [t, v] of s.values || []) values[index(t)] = parseSample(v)

@@ -48,15 +48,28 @@ export function useQuery(query) {
 
 async function evaluate(query, partial, signal, timeout) {
   const { expr, tenant, show } = query, began = performance.now()
-  const form = { query: expr, ...timesOf(query), limit: mostSeries, ...(partial && { partial_response: true }) }
-  const [[answer, headers]] = await Promise.all([
-    request(show === 'graph' ? '/query_range' : '/query', { method: 'POST', tenant, signal, timeout, form }),
-    checkTenant(tenant, signal),
-  ])
-  return {
-    answer, expr, tenant, show, from: form.start, to: form.end, step: form.step, received: Date.now(),
-    complete: headers.get('Muster-Complete') === 'true', seconds: (performance.now() - began) / 1000,
+  const to = Number((+query.end || Date.now() / 1000).toFixed(3))
+  const times = show === 'graph' ? stepsOf(query, to) : { time: to }
+  const send = async (more) => {
+    const form = { query: expr, ...times, ...more, limit: mostSeries, ...(partial && { partial_response: true }) }
+    const [answer, headers] = await request(show === 'graph' ? '/query_range' : '/query', { method: 'POST', tenant, signal, timeout, form })
+    return { answer, complete: headers.get('Muster-Complete') === 'true' }
   }
+  const [steps] = await Promise.all([send(), checkTenant(tenant, signal)])
+  const all = times.end < to ? joined(steps, await send({ start: to, end: to })) : steps
+  return { ...all, expr, tenant, show, from: times.start, lastStep: times.end, to, step: times.step, received: Date.now(), seconds: (performance.now() - began) / 1000 }
+}
+
+/** Joins the responses of two consecutive range queries. */
+function joined(first, second) {
+  const both = (read) => [first, second].flatMap(({ answer }) => read(answer) ?? [])
+  const bySeries = Map.groupBy(both((a) => a.data.result), (s) => JSON.stringify(s.metric))
+  const result = [...bySeries.values()].map((parts) => {
+    const samples = ['values', 'histograms'].map((kind) => [kind, parts.flatMap((s) => s[kind] ?? [])])
+    return { metric: parts[0].metric, ...Object.fromEntries(samples.filter(([, all]) => all.length > 0)) }
+  })
+  const notes = (kind) => [...new Set(both((a) => a[kind]))]
+  return { answer: { data: { ...first.answer.data, result }, warnings: notes('warnings'), infos: notes('infos') }, complete: first.complete && second.complete }
 }
 
 /** Throws if the tenant that an operator chose does not exist, because the query API treats an unknown tenant as empty. */
@@ -69,13 +82,18 @@ export async function checkTenant(tenant, signal) {
   }
 }
 
-/** Returns the time parameters of a request. Points are aligned to the step, so a refresh does not move them. */
-function timesOf({ show, range, end, step: text }) {
-  const to = end ? +end : Date.now() / 1000
-  if (show !== 'graph') return { time: to }
+/** Matches queries whose values depend on the request's range, so that they cannot be sent in two parts. */
+const usesRange = /\b(start|end|range)\s*\(/i
+
+/**
+ * Returns the time parameters of a graph. Points are aligned to the step, so that a refresh does not move them and
+ * can use the node's cache. The last step can therefore be before `to`, which needs a second request.
+ */
+function stepsOf({ expr, range, step: text }, to) {
   const step = text ? parseDuration(text) : defaultStep(range)
   if (!step) throw new Error(`invalid step ${JSON.stringify(text)}: enter a duration such as 15s or 1m30s, or clear the field`)
-  const align = (t) => Number((Math.floor(t / step) * step).toFixed(3))
+  const origin = usesRange.test(expr) ? to : 0
+  const align = (t) => Number((origin + Math.floor((t - origin) / step) * step).toFixed(3))
   return { start: align(to - Math.max(range, step)), end: align(to), step }
 }
 
