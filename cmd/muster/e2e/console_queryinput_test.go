@@ -11,6 +11,7 @@ import (
 
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 )
@@ -37,6 +38,7 @@ func TestTheQueryPageAppliesOrRefusesInput(t *testing.T) {
 		{"from and to", eachTimeFieldMovesOneEnd},
 		{"typed dates", typedDatesAreAppliedOrRefused},
 		{"young metric", graphsReachTheirEnd},
+		{"metrics button", aChosenMetricFitsTheQuery},
 	} {
 		parent := b.t
 		t.Run(c.name, func(t *testing.T) {
@@ -125,4 +127,31 @@ func graphsReachTheirEnd(b *browser, end int64) {
 	b.screenshot("query-young")
 	b.goTo(fmt.Sprintf("query?tenant=a&expr=up&range=604800&end=%d", end+600))
 	b.sees("answer", "between two steps")
+}
+
+func aChosenMetricFitsTheQuery(b *browser, end int64) {
+	b.goTo(fmt.Sprintf("query?tenant=a&end=%d", end))
+	choose := func(position int, want string) {
+		b.click("list-metrics")
+		b.sees("metric", "requests_total\nup")
+		b.do(chromedp.Click(chromedp.CSS(fmt.Sprintf(".metrics li:nth-child(%d) button", position))))
+		b.until("the list has closed", func() bool { return b.texts("metrics") == "" })
+		require.Equal(b.t, want, b.texts("expression"))
+	}
+	choose(2, "up")
+	b.click("run")
+	b.sees("last-value", "11")
+	choose(1, "requests_total")
+	b.click("run")
+	b.sees("last-value", "22")
+	for keys, want := range map[string]string{
+		"sum(":                    "sum(up)",
+		"sum(old)":                "up",
+		"sum(old)" + kb.ArrowLeft: "sum(up)",
+		"old / ":                  "old / up",
+		`{"a.b"}`:                 "up",
+	} {
+		b.do(chromedp.Focus(named("expression")), chromedp.KeyEvent("a", chromedp.KeyModifiers(kb.ModifierCtrl)), chromedp.KeyEvent("\b"+keys))
+		choose(2, want)
+	}
 }

@@ -3,6 +3,7 @@
 import { html, useEffect, useLayoutEffect, useRef } from '../lib/ui.js'
 import { addressOf } from '../api.js'
 import * as cm from '../lib/promql.js'
+import { placeFor } from './syntax.js'
 
 const t = cm.tags
 const shades = cm.HighlightStyle.define([
@@ -44,9 +45,10 @@ export function setText(view, text) {
   if (old !== text) view.current.dispatch({ changes: { from: 0, to: old.length, insert: text } })
 }
 
-/** Inserts text at the cursor and focuses the editor. */
-export function insertText(view, text) {
-  view.current.dispatch(view.current.state.replaceSelection(text), { scrollIntoView: true })
+/** Puts a selector into the query and focuses the editor. */
+export function insertSelector(view, selector) {
+  const { from, to } = placeFor(selector, textOf(view), view.current.state.selection.main)
+  view.current.dispatch({ changes: { from, to, insert: selector }, selection: { anchor: from + selector.length }, scrollIntoView: true })
   view.current.focus()
 }
 

@@ -6,7 +6,7 @@ import { allCovered, forTenant } from '../audience.js'
 import { duration, selectorOf } from '../format.js'
 import { Failure, Head, Icon, None, Notice, Switch, Tag } from '../parts.js'
 import { Answer } from './answer.js'
-import { Editor, insertText, setText, textOf } from './editor.js'
+import { Editor, insertSelector, setText, textOf } from './editor.js'
 import { MetricList } from './metriclist.js'
 import { defaultStep, useQuery } from './queryrun.js'
 import { TenantChoice } from './tenantchoice.js'
@@ -56,7 +56,10 @@ export function Query({ route, me }) {
     texts.forEach((text, i) => setText(editors[i], text))
     change({}, texts)
   }
-  const insert = (name) => insertText(editors[Math.min(focused.current, exprs.length - 1)], selectorOf(name))
+  const insert = (name) => {
+    setQuery({ metrics: false })
+    insertSelector(editors[Math.min(focused.current, exprs.length - 1)], selectorOf(name))
+  }
 
   return html`
     <${Head} title="Query" about=${forTenant ? `PromQL over the series of ${whose}${me.match ? ' that match ' + me.match : ''}.` : 'PromQL over one tenant or all.'}><${TenantChoice} value=${tenant} all together onChange=${(t) => change({ tenant: t })} /><//>
@@ -94,6 +97,7 @@ function Panel({ query, stacked, editor, historyKey, onChange, onResult, onFocus
   }, [query.expr])
   const submit = () => {
     setFormatError(undefined)
+    setQuery({ metrics: false }) // the list would push the result off the screen
     if (textOf(editor) === query.expr) run(false)
     else onChange({})
   }
