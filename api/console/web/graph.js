@@ -4,6 +4,7 @@ import uPlot from './lib/uplot.js'
 import { html, useEffect, useLayoutEffect, useMemo, useRef, useState } from './lib/ui.js'
 import { axisOf } from './axis.js'
 import { count, dateOf, isUTC, timeOfDay, zoneName } from './format.js'
+import { Selection } from './selection.js'
 import { areaPath, closest, linePath, shapeAt, stack } from './shapes.js'
 
 export const colours = ['--c1', '--c2', '--c3', '--c4', '--c5', '--c6', '--c7', '--c8']
@@ -110,12 +111,12 @@ export function Graph({ times, lines, write = count, fit, stacked, height = 210,
   const layout = useMemo(() => layOut({ times, lines, fit, stacked, width, height, from, to }), [times, lines, fit, stacked, width, height, from, to])
   const { labels, positions, box } = layout
   const latest = useRef()
-  latest.current = { onSelect, layout, lines } // the plot outlives a render
+  latest.current = { layout, lines } // the plot outlives a render
   const axis = { stroke: colour('--faint'), grid: { stroke: colour('--line'), width: 1 }, ticks: { show: false }, font: '12px Inter, system-ui, sans-serif' }
   const options = width > 0 && {
     width, height, legend: { show: false }, padding: [margin.top, margin.right, 0, 0],
     tzDate: (t) => (isUTC() ? uPlot.tzDate(new Date(t * 1000), 'Etc/UTC') : new Date(t * 1000)),
-    cursor: { drag: { x: Boolean(onSelect), y: false, setScale: false }, points: { show: false } },
+    cursor: { drag: { x: false, y: false, setScale: false }, points: { show: false } },
     axes: [{ ...axis, size: margin.bottom, space: 70, values: (_, all, __, space, step) => all.map((t) => axisTime(t, step)) }, { ...axis, size: box.left, space: 1, splits: () => [...labels.keys()], values: () => labels }],
     scales: { x: { time: true, range: (_, low, high) => [from ?? low, to ?? high] }, y: { range: () => [0, labels.length - 1] } },
     series: [{}, ...lines.map((line, i) => ({
@@ -124,14 +125,14 @@ export function Graph({ times, lines, write = count, fit, stacked, height = 210,
     }))],
     hooks: {
       drawAxes: stacked ? [(u) => fillAreas(u, latest.current)] : [],
-      setSelect: [(u) => u.select.width > 4 && latest.current.onSelect?.(u.posToVal(u.select.left, 'x'), u.posToVal(u.select.left + u.select.width, 'x'))],
     },
   }
   const at = usePlot(options, [times, ...positions], [width, height, theme, from, to, stacked, labels.join(), lines.map((l) => l.name + l.of).join('\n')])
   return html`
-    <figure class="graph" ref=${ref} style=${{ height: height + 'px' }} role="img" aria-label=${label || lines.map((l) => l.name + ': ' + write(l.values.findLast((v) => v != null))).join(', ')}>
+    <figure class=${onSelect ? 'graph zoomable' : 'graph'} ref=${ref} style=${{ height: height + 'px' }} role="img" aria-label=${label || lines.map((l) => l.name + ': ' + write(l.values.findLast((v) => v != null))).join(', ')}>
       <div ref=${at} />
       <${Pointer} figure=${ref} layout=${layout} times=${times} lines=${lines} write=${write} />
+      ${onSelect && html`<${Selection} figure=${ref} box=${box} onSelect=${(...parts) => onSelect(...parts.map((part) => from + part * (to - from)))} />`}
     </figure>`
 }
 
@@ -163,7 +164,7 @@ function usePointer(ref) {
       update({ x: e.clientX - left, y: e.clientY - top })
     }
     element.addEventListener('mousemove', moved, { signal: listening.signal })
-    element.addEventListener('pointerdown', moved, { signal: listening.signal }) // a touch has no movement
+    element.addEventListener('click', moved, { signal: listening.signal }) // a tap has no movement, and a finger's drag has no click
     element.addEventListener('mouseleave', () => update(undefined), { signal: listening.signal })
     return () => listening.abort()
   }, [])

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/chromedp/cdproto/emulation"
+	device "github.com/chromedp/cdproto/input"
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 	"github.com/prometheus/prometheus/model/labels"
@@ -39,6 +40,7 @@ func TestTheQueryPageAppliesOrRefusesInput(t *testing.T) {
 		{"typed dates", typedDatesAreAppliedOrRefused},
 		{"young metric", graphsReachTheirEnd},
 		{"metrics button", aChosenMetricFitsTheQuery},
+		{"drag", fingersAndMiceZoom},
 	} {
 		parent := b.t
 		t.Run(c.name, func(t *testing.T) {
@@ -154,4 +156,42 @@ func aChosenMetricFitsTheQuery(b *browser, end int64) {
 		b.do(chromedp.Focus(named("expression")), chromedp.KeyEvent("a", chromedp.KeyModifiers(kb.ModifierCtrl)), chromedp.KeyEvent("\b"+keys))
 		choose(2, want)
 	}
+}
+
+func fingersAndMiceZoom(b *browser, _ int64) {
+	touch := func(kind device.DispatchTouchEventType, points ...*device.TouchPoint) {
+		_, err := chromedp.Call(b.window, device.DispatchTouchEvent, device.DispatchTouchEventParams{Type: kind, TouchPoints: append([]*device.TouchPoint{}, points...)})
+		require.NoError(b.t, err)
+	}
+	open := func() (left, right, y float64) {
+		b.goTo(fmt.Sprintf("query?expr=time()&range=3600&end=%d", newYear))
+		b.sees("last-value", strconv.Itoa(newYear))
+		b.do(chromedp.WaitVisible(chromedp.CSS(".u-over")))
+		box := evaluate[map[string]float64](b, `document.querySelector('.u-over').getBoundingClientRect().toJSON()`)
+		return box["left"] + box["width"]/4, box["left"] + box["width"]/2, box["top"] + 50
+	}
+	zoomed := func() {
+		b.until("the graph has zoomed", func() bool { return b.parameter("range") != "3600" })
+		end, err := strconv.Atoi(b.parameter("end"))
+		require.NoError(b.t, err)
+		require.InDelta(b.t, newYear-1800, end, 20)
+		require.InDelta(b.t, 900, evaluate[int](b, b.parameter("range")), 20)
+		b.sees("last-value", strconv.Itoa(end))
+	}
+	left, right, y := open()
+	touch(device.DispatchTouchEventTypeTouchStart, &device.TouchPoint{X: left, Y: y})
+	touch(device.DispatchTouchEventTypeTouchEnd)
+	b.sees("tip", "value")
+	require.Equal(b.t, "3600", b.parameter("range"), "a tap does not zoom")
+	touch(device.DispatchTouchEventTypeTouchStart, &device.TouchPoint{X: right, Y: y})
+	touch(device.DispatchTouchEventTypeTouchMove, &device.TouchPoint{X: right - 40, Y: y})
+	touch(device.DispatchTouchEventTypeTouchMove, &device.TouchPoint{X: left, Y: y})
+	b.screenshot("query-drag")
+	touch(device.DispatchTouchEventTypeTouchEnd)
+	zoomed()
+
+	left, right, y = open()
+	b.do(chromedp.MouseEvent("mousePressed", left, y, chromedp.ButtonLeft), chromedp.MouseEvent("mouseMoved", right, y, chromedp.ButtonLeft),
+		chromedp.MouseEvent("mouseReleased", right, y, chromedp.ButtonLeft))
+	zoomed()
 }
