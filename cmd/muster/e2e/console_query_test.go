@@ -55,7 +55,7 @@ func TestTheQueryPage(t *testing.T) {
 	b.goTo(written + "&expr=latency")
 	b.seesInTooltip("count 12345, sum 20001")
 	b.goTo("query?tenant=a&show=table&expr=latency[1h]")
-	require.Regexp(t, `0\.25 at \S+\ncount 12345, sum 20000\.5, \(1, 2\]: 12345 at `, b.sees("results", "count"))
+	require.Regexp(t, `0\.25 at \S+ \S+\ncount 12345, sum 20000\.5, \(1, 2\]: 12345 at `, b.sees("results", "count"))
 
 	b.goTo("query?tenant=a&expr=missing")
 	b.sees("answer", "0 results")

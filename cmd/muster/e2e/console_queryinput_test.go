@@ -41,6 +41,7 @@ func TestTheQueryPageAppliesOrRefusesInput(t *testing.T) {
 		{"young metric", graphsReachTheirEnd},
 		{"metrics button", aChosenMetricFitsTheQuery},
 		{"drag", fingersAndMiceZoom},
+		{"table", tablesShowDates},
 	} {
 		parent := b.t
 		t.Run(c.name, func(t *testing.T) {
@@ -194,4 +195,10 @@ func fingersAndMiceZoom(b *browser, _ int64) {
 	b.do(chromedp.MouseEvent("mousePressed", left, y, chromedp.ButtonLeft), chromedp.MouseEvent("mouseMoved", right, y, chromedp.ButtonLeft),
 		chromedp.MouseEvent("mouseReleased", right, y, chromedp.ButtonLeft))
 	zoomed()
+}
+
+func tablesShowDates(b *browser, _ int64) {
+	b.goTo(fmt.Sprintf("query?show=table&expr=vector(1)[2d:12h]&end=%d", newYear))
+	require.Contains(b.t, b.sees("results", "1 at"), "1 at 2021-01-04 21:00:00\n1 at 2021-01-05 09:00:00")
+	b.screenshot("query-dates")
 }

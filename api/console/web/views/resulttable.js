@@ -1,7 +1,7 @@
 // Query results as a table that can be sorted by any column and copied to a spreadsheet.
 
 import { html, useMemo, useState } from '../lib/ui.js'
-import { exact, parseSample, timeOfDay } from '../format.js'
+import { exact, parseSample, toField } from '../format.js'
 import { CopyButton } from '../parts.js'
 
 const mostRows = 500
@@ -46,7 +46,7 @@ function valueOf(s) {
   const instant = s.value ?? s.histogram
   if (instant) return write(instant[1])
   const samples = [...(s.values || []), ...(s.histograms || [])].sort((a, b) => a[0] - b[0])
-  return samples.map(([t, v]) => `${write(v)} at ${timeOfDay(t * 1000)}`).join('\n')
+  return samples.map(([t, v]) => `${write(v)} at ${toField(t * 1000).replace('T', ' ')}`).join('\n')
 }
 
 const histogramTotals = (h) => `count ${h.count}, sum ${h.sum}`
