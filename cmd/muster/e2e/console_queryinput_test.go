@@ -42,6 +42,7 @@ func TestTheQueryPageAppliesOrRefusesInput(t *testing.T) {
 		{"metrics button", aChosenMetricFitsTheQuery},
 		{"drag", fingersAndMiceZoom},
 		{"table", tablesShowDates},
+		{"typo", theNearestMetricIsSuggested},
 	} {
 		parent := b.t
 		t.Run(c.name, func(t *testing.T) {
@@ -201,4 +202,20 @@ func tablesShowDates(b *browser, _ int64) {
 	b.goTo(fmt.Sprintf("query?show=table&expr=vector(1)[2d:12h]&end=%d", newYear))
 	require.Contains(b.t, b.sees("results", "1 at"), "1 at 2021-01-04 21:00:00\n1 at 2021-01-05 09:00:00")
 	b.screenshot("query-dates")
+}
+
+func theNearestMetricIsSuggested(b *browser, end int64) {
+	for expr, want := range map[string]string{
+		"upp":                           "up",
+		"UP":                            "up",
+		`sum(requests{requests=""})`:    `sum(requests_total{requests=""})`,
+		"up * reqeusts_total offset 1s": "up * requests_total offset 1s",
+	} {
+		b.goTo(fmt.Sprintf("query?tenant=a&end=%d&expr=%s", end, url.QueryEscape(expr)))
+		b.sees("answer", "Did you mean")
+		b.screenshot("query-typo")
+		b.click("nearest")
+		b.sees("answer", "1 result")
+		require.Equal(b.t, want, b.parameter("expr"))
+	}
 }

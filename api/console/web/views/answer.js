@@ -15,7 +15,7 @@ const lookbackSeconds = 300
 /** The API's warning for a result that exceeds the limit. */
 const truncated = 'results truncated due to limit'
 
-export function Answer({ answer, show, stacked, from, lastStep, to, step, complete, seconds, received, outdated, onSelect }) {
+export function Answer({ answer, show, stacked, from, lastStep, to, step, complete, seconds, received, outdated, suggestion, onSelect }) {
   const { resultType, result } = answer.data, warnings = (answer.warnings || []).filter((w) => w !== truncated)
   const cut = answer.warnings?.includes(truncated)
   const series = Array.isArray(result) && resultType !== 'scalar' && resultType !== 'string' ? result : [{ metric: {}, value: result }]
@@ -26,7 +26,7 @@ export function Answer({ answer, show, stacked, from, lastStep, to, step, comple
     ${warnings.map((w) => html`<${Notice} kind="warn" data-test="warning">${w}<//>`)}
     <${Card} title=${cut ? `The first ${exact(series.length)} results` : plural(series.length, 'result')} about=${duration(seconds)} name="answer"
       tools=${html`${state}${series.length > 0 && html`<button class="button small" data-test="csv" title="one row for each sample, with times in UTC" onClick=${download}>Download CSV</button>`}`}>
-      ${series.length === 0 ? html`<${None} icon="search" title="No series match">Check the tenant, the labels and the time range.
+      ${series.length === 0 ? html`<${None} icon="search" title="No series match">${suggestion}Check the tenant, the labels and the time range.
         ${step > lookbackSeconds && html`<p class="small">A short-lived series can lie between two steps of ${duration(step)}. Choose a shorter range or step.</p>`}<//>`
         : show === 'graph' && resultType === 'matrix' ? html`<${Lines} series=${series} stacked=${stacked} from=${from} lastStep=${lastStep} to=${to} step=${step} onSelect=${onSelect} />` : html`<${ResultTable} series=${series} />`}
     <//>

@@ -32,9 +32,12 @@ export function MetricList({ tenant, range, end, match, onChoose }) {
     <//>`
 }
 
+const list = (path, parameters, signal) => get(withQuery(path, { limit: mostMetrics, partial_response: true, ...parameters }), { signal, timeout: 65000 })
+
+export const listNames = (tenant, start, end, signal) => list('/label/__name__/values', { tenant, start, end }, signal)
+
 async function load(tenant, start, end, signal) {
-  const list = (path, more) => get(withQuery(path, { tenant, limit: mostMetrics, partial_response: true, ...more }), { signal, timeout: 65000 })
-  const [names, metadata] = await Promise.all([list('/label/__name__/values', { start, end }), list('/metadata', { limit_per_metric: 1 }), checkTenant(tenant, signal)])
+  const [names, metadata] = await Promise.all([listNames(tenant, start, end, signal), list('/metadata', { tenant, limit_per_metric: 1 }, signal), checkTenant(tenant, signal)])
   const families = new Map(Object.entries(metadata.data))
   const familyOf = (name) => families.get(name) ?? families.get(name.replace(/_(bucket|count|sum|total|created|info)$/, ''))
   return { metrics: names.data.map((name) => ({ name, help: '', ...familyOf(name)?.[0] })), warnings: names.warnings || [] }

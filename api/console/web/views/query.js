@@ -8,6 +8,7 @@ import { Failure, Head, Icon, None, Notice, Switch, Tag } from '../parts.js'
 import { Answer } from './answer.js'
 import { Editor, insertSelector, setText, textOf } from './editor.js'
 import { MetricList } from './metriclist.js'
+import { NearestMetric } from './nearest.js'
 import { defaultStep, useQuery } from './queryrun.js'
 import { TenantChoice } from './tenantchoice.js'
 import { TimeFields } from './timefields.js'
@@ -130,7 +131,8 @@ function Panel({ query, stacked, editor, historyKey, onChange, onResult, onFocus
       ${error && (error.kind === 'unavailable' ? html`
         <${Notice} kind="warn" data-test="incomplete"><div class="stack"><b>The result would be incomplete</b><span>${error.message}</span>
           <div><button class="button small" onClick=${() => run(true)} data-test="partial">Show partial result</button></div></div><//>` : html`<${Failure} of=${error} />`)}
-      ${result && html`<${Answer} ...${result} stacked=${stacked} outdated=${Boolean(error || late)} onSelect=${(from, to) => onChange({ range: Math.max(60, Math.round(to - from)), end: Math.round(to) })} />`}
+      ${result && html`<${Answer} ...${result} stacked=${stacked} outdated=${Boolean(error || late)} suggestion=${html`<${NearestMetric} query=${query} onChoose=${replace} />`}
+        onSelect=${(from, to) => onChange({ range: Math.max(60, Math.round(to - from)), end: Math.round(to) })} />`}
       ${!query.expr && !onRemove && html`<section class="card"><${None} icon="query" title="Enter a query">Try <button class="link plain" style=${{ display: 'inline' }} onClick=${() => replace(example)}><code>${example}</code></button><p class="small">${keys}</p><//></section>`}
     </div>`
 }

@@ -23,3 +23,6 @@ export function placeFor(selector, text, selection) {
   const isSeparate = selectorsOf(next).some((s) => s.from === from && s.to === from + selector.length)
   return isSeparate && countErrors(next) <= countErrors(text) ? { from, to } : { from: 0, to: text.length }
 }
+
+/** Returns the metric names of the selectors, each with its position. */
+export const metricNamesOf = (text) => selectorsOf(text).flatMap((s) => s.getChildren('Identifier')).map(({ from, to }) => ({ name: text.slice(from, to), from, to }))
