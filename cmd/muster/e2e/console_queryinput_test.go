@@ -43,6 +43,7 @@ func TestTheQueryPageAppliesOrRefusesInput(t *testing.T) {
 		{"drag", fingersAndMiceZoom},
 		{"table", tablesShowDates},
 		{"typo", theNearestMetricIsSuggested},
+		{"range vector", rangeVectorsLeadToTheTable},
 	} {
 		parent := b.t
 		t.Run(c.name, func(t *testing.T) {
@@ -217,5 +218,15 @@ func theNearestMetricIsSuggested(b *browser, end int64) {
 		b.click("nearest")
 		b.sees("answer", "1 result")
 		require.Equal(b.t, want, b.parameter("expr"))
+	}
+}
+
+func rangeVectorsLeadToTheTable(b *browser, end int64) {
+	for expr, want := range map[string]string{"up[5m]": "11 at", `"text"`: "text"} {
+		b.goTo(fmt.Sprintf("query?tenant=a&end=%d&expr=%s", end, url.QueryEscape(expr)))
+		b.sees("panel", "cannot be drawn as a graph")
+		b.screenshot("query-range-vector")
+		b.click("show-table")
+		b.sees("results", want)
 	}
 }

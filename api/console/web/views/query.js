@@ -87,9 +87,13 @@ export function Query({ route, me }) {
 const example = 'count by (job) (up)'
 const keys = 'Enter to run, Shift+Enter for a new line'
 
+/** The error of Prometheus' engine for a type that only an instant query can return. It has no code. */
+const wrongType = /invalid expression type "(range vector|string)" for range query/
+
 /** One query's editor and result. */
 function Panel({ query, stacked, editor, historyKey, onChange, onResult, onFocus, onRemove }) {
   const { result, error, busy, late, run, stop } = useQuery(query)
+  const tableOnly = error?.message.match(wrongType)?.[1]
   const [formatError, setFormatError] = useState()
   useEffect(() => { onResult(result?.received) }, [result])
   useEffect(() => {
@@ -130,8 +134,11 @@ function Panel({ query, stacked, editor, historyKey, onChange, onResult, onFocus
       ${formatError && html`<${Failure} of=${formatError} />`}
       ${error && (error.kind === 'unavailable' ? html`
         <${Notice} kind="warn" data-test="incomplete"><div class="stack"><b>The result would be incomplete</b><span>${error.message}</span>
-          <div><button class="button small" onClick=${() => run(true)} data-test="partial">Show partial result</button></div></div><//>` : html`<${Failure} of=${error} />`)}
-      ${result && html`<${Answer} ...${result} stacked=${stacked} outdated=${Boolean(error || late)} suggestion=${html`<${NearestMetric} query=${query} onChoose=${replace} />`}
+          <div><button class="button small" onClick=${() => run(true)} data-test="partial">Show partial result</button></div></div><//>` : tableOnly ? html`
+        <${Notice}><div class="stack"><b>A ${tableOnly} cannot be drawn as a graph</b>
+          ${tableOnly !== 'string' && html`<span>Show its samples in the table, or apply a function such as <code>rate()</code> or <code>avg_over_time()</code>.</span>`}
+          <div><button class="button small" onClick=${() => onChange({ show: 'table' })} data-test="show-table">Show table</button></div></div><//>` : html`<${Failure} of=${error} />`)}
+      ${result && !tableOnly && html`<${Answer} ...${result} stacked=${stacked} outdated=${Boolean(error || late)} suggestion=${html`<${NearestMetric} query=${query} onChoose=${replace} />`}
         onSelect=${(from, to) => onChange({ range: Math.max(60, Math.round(to - from)), end: Math.round(to) })} />`}
       ${!query.expr && !onRemove && html`<section class="card"><${None} icon="query" title="Enter a query">Try <button class="link plain" style=${{ display: 'inline' }} onClick=${() => replace(example)}><code>${example}</code></button><p class="small">${keys}</p><//></section>`}
     </div>`
