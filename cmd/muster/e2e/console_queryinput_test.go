@@ -44,6 +44,7 @@ func TestTheQueryPageAppliesOrRefusesInput(t *testing.T) {
 		{"table", tablesShowDates},
 		{"typo", theNearestMetricIsSuggested},
 		{"range vector", rangeVectorsLeadToTheTable},
+		{"tab", tabAcceptsACompletion},
 	} {
 		parent := b.t
 		t.Run(c.name, func(t *testing.T) {
@@ -229,4 +230,18 @@ func rangeVectorsLeadToTheTable(b *browser, end int64) {
 		b.click("show-table")
 		b.sees("results", want)
 	}
+}
+
+func tabAcceptsACompletion(b *browser, _ int64) {
+	b.goTo("query?tenant=a")
+	b.write("expression", "requests_t")
+	b.until("Tab has completed the name", func() bool { // the editor ignores keys just after the list opens
+		return evaluate[bool](b, `(() => {
+			const editor = document.querySelector('[data-test=expression]')
+			editor.dispatchEvent(new KeyboardEvent('keydown', { key: 'Tab', bubbles: true, cancelable: true }))
+			return editor.innerText === 'requests_total'
+		})()`)
+	})
+	b.do(chromedp.KeyEvent(kb.Tab))
+	require.Equal(b.t, "run", evaluate[string](b, `document.activeElement.dataset.test`), "without a list, Tab leaves the editor")
 }

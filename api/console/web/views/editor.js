@@ -52,7 +52,10 @@ export function insertSelector(view, selector) {
   view.current.focus()
 }
 
-const closeCompletion = cm.completionKeymap.find((binding) => binding.key === 'Escape').run
+const [closeCompletion, acceptCompletion, nextCompletion] = ['Escape', 'Enter', 'ArrowDown'].map((key) => cm.completionKeymap.find((binding) => binding.key === key).run)
+
+/** Accepts the selected or else the first completion. Without a list it returns false, so that Tab moves the focus. */
+const complete = (view) => acceptCompletion(view) || (nextCompletion(view) && acceptCompletion(view))
 
 /** A PromQL editor. It stores itself in the ref `view`, which the functions above take. */
 export function Editor({ view, value, tenant, onRun }) {
@@ -70,7 +73,7 @@ export function Editor({ view, value, tenant, onRun }) {
         doc: value,
         extensions: [
           // Enter accepts a completion only after the user has selected one.
-          cm.keymap.of([{ key: 'Enter', run: ask, shift: cm.insertNewlineAndIndent }, { key: 'Mod-Enter', run: ask }]),
+          cm.keymap.of([{ key: 'Enter', run: ask, shift: cm.insertNewlineAndIndent }, { key: 'Mod-Enter', run: ask }, { key: 'Tab', run: complete }]),
           cm.keymap.of([...cm.closeBracketsKeymap, ...cm.completionKeymap, ...cm.historyKeymap, ...cm.defaultKeymap, ...cm.lintKeymap]),
           cm.history(), cm.bracketMatching(), cm.closeBrackets(), cm.autocompletion({ selectOnOpen: false }), cm.placeholder('sum by (job) (rate(http_requests_total[5m]))'),
           cm.EditorView.lineWrapping, cm.syntaxHighlighting(shades), look, language.current.of(promql(tenant)),
