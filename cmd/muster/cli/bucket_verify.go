@@ -23,7 +23,7 @@ func bucketVerifyCommand(std stdio) *cli.Command {
 		Name:  "verify",
 		Usage: "read every block's checksums, without a server",
 		Description: "Changes nothing, and skips marked blocks and unfinished uploads. Exits with 3 for a damaged,\n" +
-			"incomplete, unreadable or missing block, even after accept-loss.",
+			"incomplete, unreadable or missing block, even after accept-loss, and without a catalogue.",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "tenant", Aliases: []string{"t"}, Usage: "verify only this tenant's blocks", DefaultText: "all blocks"},
 			&cli.StringFlag{Name: "objstore.config", Usage: "object storage configuration, in Thanos' YAML format"},
@@ -79,7 +79,7 @@ func verifyBucket(c *cli.Context, std stdio) error {
 	if found.Blocks+len(found.Faults) == 0 {
 		return nothingToVerify(cfg.Tenant, found)
 	}
-	out := verifiedBucket{Passed: len(found.Faults) == 0, Tenant: cfg.Tenant, Report: found}
+	out := verifiedBucket{Passed: len(found.Faults) == 0 && found.CatalogueMs != 0, Tenant: cfg.Tenant, Report: found}
 	if wantsJSON(c) {
 		err = std.json(out)
 	} else {
@@ -134,7 +134,7 @@ func (s stdio) verifiedBucket(v verifiedBucket) {
 		}
 		rows = append(rows, []string{b.ID.String(), dash(display.Visible(b.Tenant, "")), from, to, string(b.State), display.Visible(b.Detail, "")})
 	}
-	if !v.Passed {
+	if len(rows) > 0 {
 		s.table([]string{"BLOCK", "TENANT", "FROM", "TO", "STATE", "DETAIL"}, rows)
 	}
 	if v.Deleted+v.Uploading > 0 {
@@ -147,6 +147,11 @@ func (s stdio) verifiedBucket(v verifiedBucket) {
 	}
 	if v.Passed {
 		s.printf("PASSED: read every checksum of %s (%s, %d samples)\n", display.Plural(v.Blocks, "block"), size(v.Bytes), v.Samples)
+		return
+	}
+	if len(v.Faults) == 0 {
+		s.notef("next: copy muster/catalogue/ from the original bucket, and repeat the command\n")
+		s.printf("FAILED: %s intact, but the copy may be incomplete\n", display.Plural(v.Blocks, "block"))
 		return
 	}
 	s.notef("next: copy these blocks again from the original bucket or from another backup, and repeat the command\n")

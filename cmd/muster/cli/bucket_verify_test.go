@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -11,8 +12,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/oklog/ulid/v2"
 	"github.com/stretchr/testify/require"
+	"github.com/thanos-io/objstore/providers/filesystem"
 
+	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/layout"
 	"github.com/muster-metrics/muster/ship/shiptest"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
@@ -22,6 +26,17 @@ func runBucketVerify(t *testing.T, conf string, flags ...string) (stdout, stderr
 	var out, msg bytes.Buffer
 	code = Run(t.Context(), append([]string{"muster", "bucket", "verify", "--objstore.config", conf}, flags...), &out, &msg)
 	return out.String(), msg.String(), code
+}
+
+// publishCatalogue gives the bucket in root a catalogue with one of its blocks.
+func publishCatalogue(t *testing.T, root string, id ulid.ULID) {
+	opened, err := filesystem.NewBucket(root)
+	require.NoError(t, err)
+	header := catalogue.Header{Cluster: "c", Labels: catalogue.Labels{Tenant: "tenant_id"}, ListedMs: 1}
+	m, err := catalogue.ReadMeta(t.Context(), opened, id, header.Labels)
+	require.NoError(t, err)
+	cache := catalogue.Cache{Bucket: opened, Path: filepath.Join(t.TempDir(), "catalogue"), Cluster: func() string { return "c" }, Now: time.Now, Log: slog.New(slog.DiscardHandler)}
+	require.NoError(t, cache.Publish(t.Context(), catalogue.New(header, []catalogue.Block{m.Block})))
 }
 
 func TestBucketVerifyPassesOnlyIfItHasReadIntactBlocks(t *testing.T) {
@@ -43,9 +58,14 @@ func TestBucketVerifyPassesOnlyIfItHasReadIntactBlocks(t *testing.T) {
 	require.NoError(t, os.WriteFile(filepath.Join(block.Dir, layout.MetaName), text, 0o600))
 
 	out, msg, code := runBucketVerify(t, conf, "-t", "team-a")
+	require.Equal(t, exitUnhealthy, code, msg)
+	require.Contains(t, out, "missing blocks cannot be detected\nFAILED: 1 block intact")
+
+	publishCatalogue(t, root, id)
+	out, msg, code = runBucketVerify(t, conf, "-t", "team-a")
 	require.Equal(t, exitOK, code, msg)
 	require.Equal(t, "1/1 "+id.String()+" intact\n", msg)
-	require.Contains(t, out, "missing blocks cannot be detected\nPASSED: read every checksum of 1 block")
+	require.Contains(t, out, "\nPASSED: read every checksum of 1 block")
 
 	_, msg, code = runBucketVerify(t, conf, "-t", "team-b")
 	require.Equal(t, exitFailed, code)
