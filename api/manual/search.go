@@ -3,6 +3,7 @@ package manual
 import (
 	"cmp"
 	"math"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode"
@@ -17,18 +18,27 @@ const (
 	// A term in a heading, and the whole query in a text, weigh this much more than a term in a text.
 	headingWeight = 3
 	phraseWeight  = 2
+	// leadWeight ranks "Back up a cluster" above "Restore a backup": a heading's first word names its task.
+	leadWeight = 0.5
 )
 
 // partWeights ranks remedies and recipes above the reference, which has the weight 1.
 var partWeights = map[string]float64{"Troubleshoot": 1.6, "Start": 1.3, "Guides": 1.3, internals: 0.7}
 
-var stopWords = strings.Fields("a an and are can do does for how i in is my of on or the to what why")
+var stopWords = strings.Fields("a an and are can do does for how i in is make my of on or the to what why")
+
+// compounds joins the verbs whose noun is one word, so that "backup" matches "back up".
+var compounds = regexp.MustCompile(`\b(back|set|clean|roll|fail|take)(?:s|ed|ing)?[ -](up|back|over)\b`)
+
+// aliases maps a page and a term in one of its headings to the words that users of other systems search for.
+var aliases = map[string]string{"send.md script": "push pushgateway gateway cron batch"}
 
 func isWordRune(r rune) bool { return unicode.IsLetter(r) || unicode.IsDigit(r) }
 
 // termsOf returns the stems of a text's words.
 func termsOf(text string) (terms []string) {
-	for word := range strings.FieldsFuncSeq(strings.ToLower(text), func(r rune) bool { return !isWordRune(r) }) {
+	text = compounds.ReplaceAllString(strings.ToLower(text), "$1$2")
+	for word := range strings.FieldsFuncSeq(text, func(r rune) bool { return !isWordRune(r) }) {
 		if !slices.Contains(stopWords, word) {
 			terms = append(terms, stem(word))
 		}
@@ -50,9 +60,13 @@ func stem(word string) string {
 }
 
 func (s *section) index() {
-	s.headingTerms = termsOf(s.Heading)
+	heading := s.Heading
+	for _, term := range termsOf(s.Heading) {
+		heading += " " + aliases[s.Page.Path+" "+term]
+	}
+	s.headingTerms = termsOf(heading)
 	s.terms = map[string]int{}
-	for _, term := range termsOf(s.Page.Title + " " + s.Heading + " " + s.text) {
+	for _, term := range termsOf(s.Page.Title + " " + heading + " " + s.text) {
 		s.terms[term]++
 	}
 }
@@ -113,6 +127,9 @@ func (s *section) score(query string, terms []string, rarity []float64) float64 
 		weight := count / (count + 1)
 		if slices.Contains(s.headingTerms, term) {
 			weight += headingWeight
+		}
+		if i == 0 && slices.Index(s.headingTerms, term) == 0 {
+			weight += leadWeight
 		}
 		sum += weight * rarity[i]
 		share += min(count, 1) / float64(len(terms))
