@@ -15,8 +15,6 @@ import (
 	"github.com/prometheus/prometheus/rules"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-
-	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
 // join adds or replaces a member. It has no Relay, so it would crash if it relayed a batch again.
@@ -161,10 +159,12 @@ func TestRetriesAreBoundedAndHoldBackNoNewAlert(t *testing.T) {
 
 func TestProbesFindAnOutageWithoutAlerts(t *testing.T) {
 	withFixture(t, func(t *testing.T, f *fixture) {
+		f.putRules("a", 0)
+		f.putRules("b", 0)
 		f.use("/hang")
 		f.join("n2", "/flaky")
-		require.Empty(t, f.reportAfter(time.Minute).Unreachable, "a cluster without rules sends no probes")
-		f.cluster.Apply(&clusterpb.PutRules{Tenant: "a", Files: []*clusterpb.RuleFile{{Namespace: "f", Text: "x", Rules: 1, AlertingRules: 1}}})
+		require.Empty(t, f.reportAfter(time.Minute).Unreachable, "a cluster without alerting rules sends no probes")
+		f.putRules("a", 1)
 		u := f.reportAfter(10 * time.Minute).Unreachable[0]
 		require.True(t, u.Relayed)
 		require.False(t, u.Refused)

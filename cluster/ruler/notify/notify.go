@@ -128,10 +128,7 @@ func (n *Notifier) Run(ctx context.Context) error {
 // maintain removes obsolete retries and idle queues, and keeps a probe running for each destination in use.
 func (n *Notifier) maintain() {
 	st := n.cfg.State()
-	used := map[string]bool{DefaultSection: st.HasRules()}
-	for _, id := range st.RuleTenants() {
-		used[st.RuleOptions(st.Tenant(id)).Alertmanager] = true
-	}
+	used := usedSections(st)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	wanted := map[destination]bool{}
@@ -139,6 +136,9 @@ func (n *Notifier) maintain() {
 	retried := map[string]time.Time{}
 	for _, q := range n.queues {
 		q.dropObsolete()
+		if !hasAlertingRules(st, q.tenant) {
+			q.problem = ""
+		}
 		if len(q.retries) > 0 && q.usedAt.After(retried[q.tenant]) {
 			retried[q.tenant] = q.usedAt
 		}
@@ -167,6 +167,28 @@ func (n *Notifier) maintain() {
 			delete(n.probes, d)
 		}
 	}
+}
+
+// hasAlertingRules reports whether a tenant has alerting rules that are evaluated. Without them, its last
+// notifications are still retried, but their failure is not reported.
+func hasAlertingRules(st *state.State, tenant string) bool {
+	t := st.Tenant(tenant)
+	if t == nil || t.GetState() == clusterpb.TenantState_TENANT_SUSPENDED {
+		return false
+	}
+	return slices.ContainsFunc(st.RuleFiles(tenant), func(f *clusterpb.RuleFile) bool { return f.GetAlertingRules() > 0 })
+}
+
+// usedSections returns the sections of the tenants with alerting rules, and the default section if there is such a tenant.
+func usedSections(st *state.State) map[string]bool {
+	used := map[string]bool{}
+	for _, id := range st.RuleTenants() {
+		if hasAlertingRules(st, id) {
+			used[DefaultSection] = true
+			used[st.RuleOptions(st.Tenant(id)).Alertmanager] = true
+		}
+	}
+	return used
 }
 
 // Send queues the alerts of a rule with the given expression. It neither waits for the network nor modifies the alerts.
@@ -216,7 +238,7 @@ func (n *Notifier) Report(status *clusterpb.RulerStatus) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	status.Alertmanagers = slices.Sorted(maps.Keys(n.sections))
-	status.Unreachable = n.unreachable()
+	status.Unreachable = n.unreachable(st)
 	var all, partly []*clusterpb.UndeliveredAlerts
 	for _, tenant := range n.failingTenants(st) {
 		switch u := n.undelivered(tenant, st.RuleOptions(st.Tenant(tenant)).Alertmanager); {
@@ -235,7 +257,7 @@ func (n *Notifier) Report(status *clusterpb.RulerStatus) {
 func (n *Notifier) failingTenants(st *state.State) []string {
 	failing := map[string]bool{}
 	for _, q := range n.queues {
-		if q.problem != "" && st.Tenant(q.tenant) != nil {
+		if q.problem != "" && hasAlertingRules(st, q.tenant) {
 			failing[q.tenant] = true
 		}
 	}
@@ -256,6 +278,18 @@ func (n *Notifier) countUndelivered() (tenants int) {
 		}
 	}
 	return tenants
+}
+
+// Failure returns the reason why a tenant's alerts from this node reach none of its Alertmanagers, or "".
+func (n *Notifier) Failure(tenant string) string {
+	st := n.cfg.State()
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	u := n.undelivered(tenant, st.RuleOptions(st.Tenant(tenant)).Alertmanager)
+	if u.GetPartly() {
+		return ""
+	}
+	return u.GetError()
 }
 
 // undelivered returns the oldest failure of a tenant's current routes.

@@ -49,6 +49,8 @@ func withFixture(t *testing.T, test func(*testing.T, *fixture)) {
 		f := &fixture{t: t, cluster: statetest.New(t, time.Now, nil), received: map[string][]model.Alert{}, members: map[string]*Notifier{}}
 		f.cluster.PutTenant("a")
 		f.cluster.PutTenant("b")
+		f.putRules("a", 1)
+		f.putRules("b", 1)
 		f.host = testkit.NewServer(t, f).Listener.Addr().String()
 		f.Notifier = New(Config{State: f.cluster.State, Now: time.Now, Members: f.memberNames, Relay: f.relay, Log: slog.New(slog.NewTextHandler(&f.log, nil))})
 		ctx, cancel := context.WithCancel(t.Context())
@@ -91,6 +93,12 @@ func (f *fixture) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		defer f.lock.Unlock()
 		f.received[password+prefix] = append(f.received[password+prefix], alerts...)
 	}
+}
+
+// putRules gives a tenant a recording rule and a number of alerting rules.
+func (f *fixture) putRules(tenant string, alerting uint32) {
+	file := &clusterpb.RuleFile{Namespace: "f", Text: fmt.Sprint(alerting), Rules: 1 + alerting, AlertingRules: alerting}
+	f.cluster.Apply(&clusterpb.PutRules{Tenant: tenant, Files: []*clusterpb.RuleFile{file}})
 }
 
 func (f *fixture) use(prefixes ...string) { f.SetAlertmanagers(f.sectionsAt(prefixes...)) }
@@ -216,6 +224,8 @@ func TestOverflowAffectsOnlyItsTenant(t *testing.T) {
 
 func TestIdleQueuesAreRemovedAndCreatedAgain(t *testing.T) {
 	withFixture(t, func(t *testing.T, f *fixture) {
+		f.putRules("a", 0)
+		f.putRules("b", 0)
 		f.use("")
 		for range 20 {
 			f.fire("a", "A", 1)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -100,11 +101,11 @@ func (p *probe) startRetries() {
 	}
 }
 
-// unreachable returns the first sections of which this node reaches no Alertmanager. The caller holds n.mu.
-func (n *Notifier) unreachable() (all []*clusterpb.UnreachableAlertmanager) {
+// unreachable returns the first used sections of which this node reaches no Alertmanager. The caller holds n.mu.
+func (n *Notifier) unreachable(st *state.State) (all []*clusterpb.UnreachableAlertmanager) {
 	for _, section := range slices.Sorted(maps.Keys(n.sections)) {
 		switch u := n.failureOf(section); {
-		case u == nil:
+		case u == nil || !usedSections(st)[section]:
 		case section == DefaultSection:
 			all = slices.Insert(all, 0, u)
 		default:
