@@ -33,6 +33,9 @@ type Cluster interface {
 
 // API reports and changes the rules of the whole cluster.
 type API struct {
+	// DeliveryFailure returns the reason why this node cannot deliver a tenant's alerts, or "". It may be nil.
+	DeliveryFailure func(tenant string) string
+
 	cluster Cluster
 	ruler   Ruler
 	members *fanout.Group

@@ -43,6 +43,7 @@ type groupState struct {
 	DelayCauses    cause.Set     `json:"delay_causes,omitempty"`
 	Error          string        `json:"error,omitempty"`
 	Warning        string        `json:"warning,omitempty"`
+	Undelivered    string        `json:"undelivered,omitempty"`
 	Firing         int           `json:"firing,omitempty"`
 	Pending        int           `json:"pending,omitempty"`
 	Rules          []ruleState   `json:"rules,omitempty"`
@@ -55,7 +56,7 @@ type ruleState struct {
 }
 
 func (s *groupState) bytes() int {
-	n := entryBytes + len(s.Delay) + len(s.Error) + len(s.Warning)
+	n := entryBytes + len(s.Delay) + len(s.Error) + len(s.Warning) + len(s.Undelivered)
 	for _, r := range s.Rules {
 		n += entryBytes + len(r.Query) + len(r.LastError)
 	}
@@ -89,6 +90,11 @@ func (a *API) localState(key ruler.Key, withRules bool) groupState {
 			out.Rules = append(out.Rules, stateOfRule(r))
 		} else if alerting, ok := r.(*promrules.AlertingRule); ok {
 			alerting.ForEachActiveAlert(out.count)
+		}
+	}
+	if out.Firing > 0 && a.DeliveryFailure != nil {
+		if failure := a.DeliveryFailure(key.Tenant); failure != "" {
+			out.Undelivered = clip("alerts are not delivered: " + failure)
 		}
 	}
 	return out

@@ -35,6 +35,8 @@ type GroupSummary struct {
 	// Error and Warning come from the first rule that has one.
 	Error   string `json:"error,omitempty"`
 	Warning string `json:"warning,omitempty"`
+	// Undelivered explains why the firing alerts reach no Alertmanager.
+	Undelivered string `json:"undelivered,omitempty"`
 }
 
 // Summaries describes the groups of a tenant, or of all tenants if it is "". The result is never nil.
@@ -51,7 +53,7 @@ func (a *API) Summaries(ctx context.Context, tenant string) []GroupSummary {
 		out[i] = GroupSummary{
 			Tenant: d.Tenant, Namespace: d.Namespace, Group: d.Group, Owner: d.Owner, Rules: len(d.Spec.Rules), IntervalSeconds: d.Interval().Seconds(),
 			LagSeconds: s.Lag.Seconds(), Late: s.Late, LastEvaluation: s.LastEvaluation, Firing: s.Firing, Pending: s.Pending,
-			Delay: s.Delay, DelayCauses: s.DelayCauses, Error: s.Error, Warning: s.Warning, Names: g.ruleNames(),
+			Delay: s.Delay, DelayCauses: s.DelayCauses, Error: s.Error, Warning: s.Warning, Undelivered: s.Undelivered, Names: g.ruleNames(),
 		}
 	}
 	return out

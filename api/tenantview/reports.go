@@ -116,6 +116,7 @@ type ruleGroup struct {
 	Delay           string    `json:"delay,omitempty"`
 	Error           string    `json:"error,omitempty"`
 	Warning         string    `json:"warning,omitempty"`
+	Undelivered     string    `json:"undelivered,omitempty"`
 }
 
 type ruleGroupReport struct {
@@ -129,9 +130,10 @@ func (a API) ruleGroupsOf(ctx context.Context, t *clusterpb.Tenant) any {
 		groups = append(groups, ruleGroup{
 			Namespace: g.Namespace, Group: g.Group, Rules: g.Rules, Names: g.Names, IntervalSeconds: g.IntervalSeconds,
 			LagSeconds: g.LagSeconds, Late: g.Late, LastEvaluation: g.LastEvaluation, Firing: g.Firing, Pending: g.Pending,
-			Delay:   delayForTenant(g.Delay, g.DelayCauses),
-			Error:   replaced(g.Error, "a rule has failed: the list of rules shows its error"),
-			Warning: replaced(g.Warning, "a rule's result may be incomplete: an operator can see why"),
+			Delay:       delayForTenant(g.Delay, g.DelayCauses),
+			Error:       replaced(g.Error, "a rule has failed: the list of rules shows its error"),
+			Warning:     replaced(g.Warning, "a rule's result may be incomplete: an operator can see why"),
+			Undelivered: replaced(g.Undelivered, "alerts are not delivered to an Alertmanager: an operator can see why"),
 		})
 	}
 	return ruleGroupReport{Groups: groups, Warnings: tenancy.OneTenantWarnings(ctx, a.State())}

@@ -93,7 +93,7 @@ func (s stdio) ruleGroups(a admin.RuleGroups) {
 		if g.Late {
 			lag += " (late)"
 		}
-		problem := cmp.Or(g.Error, g.Delay, g.Warning, "-")
+		problem := cmp.Or(g.Error, g.Delay, g.Undelivered, g.Warning, "-")
 		if g.Error != "" && g.Delay != "" {
 			problem += "; " + g.Delay
 		}

@@ -41,7 +41,7 @@ func TestMovingRulesAsTheManualSays(t *testing.T) {
 	p.reload(m.remoteWrite())
 	require.Eventually(t, func() bool { return !strings.Contains(apply(), "job:up:sum") }, 2*testkit.Patience, time.Second)
 	await(fmt.Sprintf("timestamp(job:up:sum) > %d", time.Now().Unix()))
-	require.Regexp(t, `shop .* 1 +0 +-`, m.cli(0, "rules", "list"), "one alert fires")
+	require.Regexp(t, `shop .* 1 +0 +(-|alerts are not delivered)`, m.cli(0, "rules", "list"), "one alert fires")
 
 	value, err := m.evaluate(m.muster, "job:up:sum[1h]", time.Now())
 	require.NoError(t, err)

@@ -58,6 +58,7 @@ func (n *Node) newRuler() {
 	})
 	n.Cluster.OnChange(func(consensus.Change) { n.Ruler.Wake() })
 	n.prom.Rules = rules.New(n.Cluster, n.Ruler, n.members)
+	n.prom.Rules.DeliveryFailure = n.notifier.Failure
 	n.report.ruler = n.reportRuler
 }
 

@@ -14,10 +14,10 @@ const maxGroups = 100, maxAlerts = 50, maxNames = 5
 const filters = [
   ['', 'All', () => true],
   ['alerts', 'With alerts', (g) => g.firing + g.pending > 0],
-  ['problems', 'With problems', (g) => g.error || g.late || g.delay || g.warning],
+  ['problems', 'With problems', (g) => g.error || g.late || g.delay || g.warning || g.undelivered],
 ]
 
-const urgency = (g) => (g.error ? 4 : g.late || g.delay ? 3 : g.firing ? 2 : g.pending ? 1 : 0)
+const urgency = (g) => (g.error || g.undelivered ? 4 : g.late || g.delay ? 3 : g.firing ? 2 : g.pending ? 1 : 0)
 const contains = (name, match) => name.toLowerCase().includes(match.toLowerCase())
 const keyOf = (g) => JSON.stringify([g.tenant, g.namespace, g.group])
 
@@ -52,6 +52,7 @@ const Group = ({ g, open }) => html`
       ${g.error && html`<${Tag} kind="bad" icon="bad">failing<//>`}
       ${g.late && html`<${Tag} kind="warn" icon="warn">${duration(g.lag_seconds)} late<//>`}
       ${g.firing > 0 && html`<${Tag} kind="bad" icon="rules">${exact(g.firing)} firing<//>`}
+      ${g.undelivered && html`<${Tag} kind="bad" icon="bad">not delivered<//>`}
       ${g.pending > 0 && html`<${Tag} kind="warn" icon="running">${exact(g.pending)} pending<//>`}
       <div class="spread" />
       <button class="button small" aria-expanded=${open} data-test="open-group" onClick=${() => setQuery({ open: open ? '' : keyOf(g) })}>${open ? 'Hide' : 'Show'} ${plural(g.rules, 'rule')}</button></div>
@@ -59,7 +60,7 @@ const Group = ({ g, open }) => html`
       <span>every ${duration(g.interval_seconds)}${g.owner && ' on ' + g.owner}</span>
       ${g.last_evaluation && html`<span title=${g.last_evaluation}>· evaluated ${ago(g.last_evaluation)}</span>`}</div>
     ${g.matching.length > 0 && html`<span class="small" data-test="matching-rules">contains <code>${g.matching.slice(0, maxNames).join(', ')}</code>${g.matching.length > maxNames && ` and ${exact(g.matching.length - maxNames)} more`}</span>`}
-    ${g.error && html`<span class="small error">${g.error}</span>`}
+    ${[g.error, g.undelivered].map((text) => text && html`<span class="small error">${text}</span>`)}
     ${[g.delay, g.warning].map((text) => text && html`<span class="small warning">${text}</span>`)}
     ${open && html`<${GroupRules} g=${g} />`}
   </li>`
