@@ -111,6 +111,8 @@ type Config struct {
 	GuessesNames func(tenant string, mint, maxt int64) bool
 	// FullMetrics returns warnings for a tenant's metrics that have more series than a value of series_per_metric allows. It may be nil.
 	FullMetrics func(ctx context.Context, tenant string, perMetric *clusterpb.SeriesPerMetric) []string
+	// LoweredLimits returns warnings for the limits that next lowers below the usage of a tenant, or of any tenant for "". It may be nil.
+	LoweredLimits func(ctx context.Context, st, next *state.State, tenant string) []string
 	// SenderWarnings describes the effect of a change from st to next on the current senders. It may be nil.
 	SenderWarnings func(ctx context.Context, st, next *state.State) []string
 	// CAWarnings names the tenants whose senders depend on the cluster's CA. It may be nil.

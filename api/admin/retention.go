@@ -192,7 +192,8 @@ func (a *api) putAnswer(r *http.Request, cmd *clusterpb.Command, tenant string, 
 	if next, result := st.Apply(st.Revision()+1, &clusterpb.Command{Change: cmd.GetChange(), TimeMs: now}); result.Refusal == nil {
 		var ofList []string
 		answer.SeriesRetention, ofList = a.seriesRetentionEffect(r, st, next, tenant, now)
-		answer.Warnings = slices.Concat(warn(st, next), a.mergedSeriesWarnings(r, st, next, tenant), a.movedSeriesWarnings(st, next, tenant), ofList)
+		answer.Warnings = slices.Concat(warn(st, next), a.loweredLimitWarnings(ctx, st, next, tenant),
+			a.mergedSeriesWarnings(r, st, next, tenant), a.movedSeriesWarnings(st, next, tenant), ofList)
 		answer.BucketOutcome = BucketOutcome{a.shorterBucketRetention(ctx, st, next, tenant, now), bucketRetentionNote(st, next, tenant)}
 	}
 	return func(out Outcome) any {

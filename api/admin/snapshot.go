@@ -112,7 +112,7 @@ func (a *lifecycleAPI) postSnapshot(w http.ResponseWriter, r *http.Request, dry 
 	}
 	out.Notes = append(out.Notes, keptNotes...)
 	out.Warnings = slices.Concat(ofSenders, res.Difference.Warnings, a.restoreWarnings(archive.State, res.Difference.Objects), restoredRetentionWarnings(st, next))
-	out.Warnings = append(out.Warnings, a.restoredSeriesWarnings(st, next)...)
+	out.Warnings = slices.Concat(out.Warnings, a.restoredSeriesWarnings(st, next), a.loweredLimitWarnings(r.Context(), st, next, ""))
 	out.DryRun = dry
 	if res.Answer == nil {
 		out.Revision = a.node.State().Revision()

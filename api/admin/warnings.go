@@ -140,6 +140,16 @@ func (a *api) senderWarnings(ctx context.Context, st, next *state.State) []strin
 	return append(a.cfg.SenderWarnings(ctx, st, next), all...)
 }
 
+// loweredLimitWarnings names the limits that next lowers below the usage of a tenant, or of any tenant if id is "".
+func (a *api) loweredLimitWarnings(ctx context.Context, st, next *state.State, id string) []string {
+	if a.cfg.LoweredLimits == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, a.cfg.ReadTimeout)
+	defer cancel()
+	return a.cfg.LoweredLimits(ctx, st, next, id)
+}
+
 // keptLabelWarning returns a warning if keep_split_label changes while series are being split.
 func keptLabelWarning(was, is *clusterpb.Settings) []string {
 	label := is.GetSplitTenantLabel()

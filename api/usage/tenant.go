@@ -10,6 +10,7 @@ import (
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/proto/limits"
 )
 
 // Tenant describes one tenant's usage of the cluster.
@@ -87,11 +88,7 @@ func tenantOf(st *state.State, t *clusterpb.Tenant, u *tenantUsage) Tenant {
 func limitsOf(st *state.State, t *clusterpb.Tenant, u *tenantUsage) []Limit {
 	set := st.TenantConfig(t).Limits
 	out := []Limit{}
-	for _, l := range []Limit{
-		{Limit: "active_series", Used: float64(u.Series), Of: set.ActiveSeries},
-		{Limit: "new_series_per_second", Used: rounded(u.NewSeriesPerSecond), Of: set.NewSeriesPerSecond},
-		{Limit: "samples_per_second", Used: rounded(max(u.OfferedSamples, u.SamplesPerSecond)), Of: set.SamplesPerSecond},
-	} {
+	for _, l := range loadLimits(set, u) {
 		if l.Of > 0 {
 			out = append(out, l)
 		}
@@ -99,9 +96,18 @@ func limitsOf(st *state.State, t *clusterpb.Tenant, u *tenantUsage) []Limit {
 	return append(out, metricsNearLimit(u.Metrics, set.SeriesPerMetric)...)
 }
 
+// loadLimits returns the limits of series and rates with their current usage, including the limits that are not set.
+func loadLimits(set limits.Values, u *tenantUsage) []Limit {
+	return []Limit{
+		{Limit: "active_series", Used: float64(u.Series), Of: set.ActiveSeries},
+		{Limit: "new_series_per_second", Used: rounded(u.NewSeriesPerSecond), Of: set.NewSeriesPerSecond},
+		{Limit: "samples_per_second", Used: rounded(max(u.OfferedSamples, u.SamplesPerSecond)), Of: set.SamplesPerSecond},
+	}
+}
+
 // fullest returns the highest fraction that a tenant uses of any of its limits.
-func fullest(limits []Limit) (part float64) {
-	for _, l := range limits {
+func fullest(all []Limit) (part float64) {
+	for _, l := range all {
 		part = max(part, l.Used/float64(l.Of))
 	}
 	return part

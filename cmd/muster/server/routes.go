@@ -167,6 +167,7 @@ func (n *Node) operatorRoutes(senders *reports.Senders) http.Handler {
 		TenantSeries:     n.usage.Series,
 		RetentionSizes:   n.usage.RetentionSizes,
 		FullMetrics:      n.usage.FullMetricWarnings,
+		LoweredLimits:    n.usage.LoweredLimitWarnings,
 		CountSeries:      n.prom.CountSeries,
 		Relabel:          relabelSeries,
 		RuleGroups:       n.prom.Rules.Summaries,
