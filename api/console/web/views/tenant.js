@@ -6,6 +6,7 @@ import { request, withQuery } from '../api.js'
 import { ago, bytes, count, exact, percent, plural, shellWord } from '../format.js'
 import { Bar, Card, Change, Command, Dialog, Disruption, Failure, Figure, Head, Icon, Loaded, Missing, None, Tag } from '../parts.js'
 import { Graph } from '../graph.js'
+import { isSize, parseLimit } from '../limit.js'
 import { setQuery, to } from '../route.js'
 import { TenantChoice } from './tenantchoice.js'
 import { Deletions } from './deletions.js'
@@ -102,25 +103,37 @@ function Limits({ t, of, me }) {
 /** A dialog that edits the limits and then previews the change. */
 function ChangeLimits({ tenant: current, onClose }) {
   const [tenant] = useState(current) // the version must belong to the edited limits
-  const [limits, setLimits] = useState(tenant.limits || {}), [ready, setReady] = useState(false), next = useRef(false)
-  const path = '/tenants/' + encodeURIComponent(tenant.id), names = effectiveLimits(tenant).map(([name]) => name)
+  const [typed, setTyped] = useState({}), [ready, setReady] = useState(false), next = useRef(false)
+  const path = '/tenants/' + encodeURIComponent(tenant.id), before = Object.fromEntries(effectiveLimits(tenant)), names = Object.keys(before)
+  const textOf = (name) => typed[name] ?? String(tenant.limits?.[name] ?? '')
+  const isDefault = (name) => ['', 'default'].includes(textOf(name).trim())
+  const limits = Object.fromEntries(names.filter((name) => !isDefault(name)).map((name) => [name, name in typed ? parseLimit(name, typed[name]) : tenant.limits[name]]))
   if (ready) {
     const { ring, version, created, created_by, changed, changed_by, fsync_since, effective_defaults, ...spec } = tenant
-    const flags = names.filter((name) => limits[name] !== tenant.limits?.[name]).map((name) => ` --${name.replaceAll('_', '-')} ${limits[name] ?? 'default'}`).join('')
+    const edited = names.filter((name) => limits[name] !== tenant.limits?.[name])
+    const flags = edited.map((name) => ` --${name.replaceAll('_', '-')} ${limits[name] ?? 'default'}`).join('')
     return html`
       <${Change} title=${'Change the limits of ' + tenant.id} verb="Apply" change=${{ method: 'PUT', path, body: { ...spec, limits }, ifVersion: version }}
-        command=${flags && `muster tenant set ${shellWord(tenant.id)}${flags}`} onClose=${onClose}><p class="soft">The limits apply cluster-wide, starting with the next request.</p><//>`
+        command=${flags && `muster tenant set ${shellWord(tenant.id)}${flags}`} onClose=${onClose}>
+        <dl class="pairs" data-test="changed-limits">${edited.map((name) => html`
+          <dt>${words(name)}</dt><dd class="num">from ${limitText(name, before[name])} to <b>${isDefault(name) ? 'the default' : limitText(name, limits[name])}</b></dd>`)}</dl>
+        <p class="soft">${edited.length > 0 ? 'The limits apply cluster-wide, starting with the next request.' : 'No limit changes.'}</p><//>`
   }
-  const choose = (name, text) => {
-    const { [name]: _, ...others } = limits
-    setLimits(text === '' ? others : { ...others, [name]: +text })
+  const problemOf = (name) => (isDefault(name) || limits[name] !== undefined ? '' : `Enter a whole number, such as ${isSize(name) ? '4096 or 32MiB' : '5000, 50k or 1.5M'}.`)
+  const preview = (e) => {
+    if (!e.currentTarget.form.reportValidity()) return
+    next.current = true
+    setReady(true)
   }
+  // The fields are text inputs, because a number input drops keys such as k, and keeps the remaining digits.
   return html`
     <${Dialog} title=${'Limits of ' + tenant.id} onClose=${() => next.current || onClose()}>
       <p class="soft">0 means no limit. Leave a field empty to use the default.</p>
       <div class="fields">${names.map((name) => html`
-        <label class="field"><span>${words(name)}</span><input type="number" min="0" step="1" placeholder=${tenant.effective_defaults?.limits?.[name] ?? 'default'} value=${limits[name] ?? ''} onInput=${(e) => choose(name, e.target.value)} data-test=${name} /></label>`)}</div>
-      <footer><button type="button" class="button" onClick=${onClose}>Close</button><button type="button" class="button main" onClick=${(e) => { if (e.currentTarget.form.reportValidity()) { next.current = true; setReady(true) } }} data-test="next">Next</button></footer>
+        <label class="field"><span>${words(name)}</span>
+          <input autocomplete="off" spellcheck=${false} placeholder=${tenant.effective_defaults?.limits?.[name] ?? 'default'} value=${textOf(name)} data-test=${name}
+            ref=${(input) => input?.setCustomValidity(problemOf(name))} onInput=${({ target: { value } }) => setTyped((all) => ({ ...all, [name]: value }))} /></label>`)}</div>
+      <footer><button type="button" class="button" onClick=${onClose}>Close</button><button type="button" class="button main" onClick=${preview} data-test="next">Next</button></footer>
     <//>`
 }
 
