@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -81,6 +82,11 @@ func TestTheDemoShowsAFailureAndItsRepair(t *testing.T) {
 	console.sees("rule-group", "on n3")
 	console.click("open-group")
 	console.sees("rule", "job:up:sum")
+	console.goTo("query?tenant=tenant-a&show=table&expr=" + url.QueryEscape(fmt.Sprintf("4242 + count(timestamp(demo_temperature_celsius) > %d)", time.Now().Unix()-1)))
+	console.until("the history continues in its three series", func() bool {
+		console.click("run")
+		return strings.Contains(console.texts("results"), "4245")
+	})
 	console.goTo("")
 
 	shell(d.prints(`(kill -9 \d+) `))
@@ -96,6 +102,8 @@ func TestTheDemoShowsAFailureAndItsRepair(t *testing.T) {
 		return nil
 	})
 	console.sees("verdict", "n3 has not responded")
+	console.sees("command", "kill -USR1")
+	require.NotContains(t, console.texts("command"), "systemctl")
 	console.goTo("moves")
 	console.sees("repairs", "n3")
 	testkit.Eventually(t, "the recording rule continues without a gap", func() error {

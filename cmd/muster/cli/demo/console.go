@@ -29,7 +29,7 @@ func (d *demo) newConsole(ctx context.Context) (*console.Local, error) {
 		Manual: manual.Serve(http.NotFoundHandler()),
 		URL:    &url.URL{Scheme: "http", Host: "muster"},
 		// Keep-alive is off because an idle connection may lead to a node that has since hung.
-		Transport:   &http.Transport{DialContext: d.responding.dial, DisableKeepAlives: true},
+		Transport:   newAdviceTransport(&http.Transport{DialContext: d.responding.dial, DisableKeepAlives: true}, d.fleet.Nodes),
 		Unreachable: func(err error) any { return map[string]string{"error": "no demo node responds: " + err.Error()} },
 	}, func(address string) { d.printf("Open the console in a browser:  %s\n", address) }), nil
 }

@@ -62,7 +62,7 @@ func Run(ctx context.Context, cfg Config) error {
 		}
 		_ = os.RemoveAll(dir)
 	}()
-	d := &demo{cfg: cfg, dir: dir}
+	d := &demo{cfg: cfg, dir: dir, historyEnd: time.Now().Truncate(historyStep)}
 	if err := d.startFleet(ctx); err != nil {
 		if ctx.Err() != nil {
 			return nil
@@ -110,6 +110,7 @@ func Run(ctx context.Context, cfg Config) error {
 type demo struct {
 	cfg        Config
 	dir        string
+	historyEnd time.Time // time of the last imported sample, which precedes the first written sample
 	fleet      *fleet.Fleet
 	responding *failoverDialer
 	printing   sync.Mutex // serializes writes to cfg.Out
@@ -164,6 +165,9 @@ func (d *demo) writer(i int, tenant string) *scraper {
 	}}
 	if tenant != defaultTenant {
 		s.tenant = tenant
+	}
+	if tenant == tenantA {
+		s.generate = currentTemperatures
 	}
 	for _, n := range all {
 		s.targets, s.urls = append(s.targets, target{"muster", n.HTTP}), append(s.urls, n.WriteURL())

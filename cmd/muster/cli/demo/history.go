@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/prompb"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
@@ -19,7 +21,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
-// The demo's history is a generated metric of tenantA, which only the bucket has.
+// The demo's history is a generated metric of tenantA. Only the bucket has its past, and the tenant's writer continues it.
 const (
 	historyMetric = "demo_temperature_celsius"
 	historyStep   = 4 * time.Minute
@@ -34,7 +36,7 @@ var historyRooms = []string{"attic", "cellar", "kitchen"}
 func (d *demo) importHistory(ctx context.Context) error {
 	dir := filepath.Join(d.dir, "import")
 	step, width := historyStep.Milliseconds(), historyBlock.Milliseconds()
-	end := time.Now().UnixMilli() / step * step
+	end := d.historyEnd.UnixMilli() + step
 	for from := end - historyLength.Milliseconds(); from < end; {
 		to := min((from/width+1)*width, end)
 		id := ulid.Make()
@@ -48,6 +50,22 @@ func (d *demo) importHistory(ctx context.Context) error {
 	}
 	_, err := d.fleet.Nodes[0].CLI(ctx, "bucket", "import", "--tenant", tenantA, dir)
 	return err
+}
+
+// temperature returns the value for an index of historyRooms at a time in Unix milliseconds.
+func temperature(room int, t int64) float64 {
+	angle := 2 * math.Pi * float64(t) / float64(24*time.Hour/time.Millisecond)
+	celsius := 15 + float64(3*room) + 2*math.Sin(angle) + 4*math.Sin(angle/11)
+	return math.Round(10*celsius) / 10
+}
+
+// currentTemperatures returns the samples that continue the history.
+func currentTemperatures(now time.Time) (all []prompb.TimeSeries) {
+	for i, room := range historyRooms {
+		metric := model.Metric{model.MetricNameLabel: historyMetric, "room": model.LabelValue(room)}
+		all = append(all, seriesOf(&model.Sample{Metric: metric, Value: model.SampleValue(temperature(i, now.UnixMilli()))}, now))
+	}
+	return all
 }
 
 // writeTemperatures writes a block for the times [from, to) in Unix milliseconds.
@@ -64,9 +82,7 @@ func writeTemperatures(ctx context.Context, dir string, from, to int64) (promtsd
 			return promtsdb.BlockMeta{}, err
 		}
 		for t := from; t < to; t += historyStep.Milliseconds() {
-			angle := 2 * math.Pi * float64(t) / float64(24*time.Hour/time.Millisecond)
-			celsius := 15 + float64(3*i) + 2*math.Sin(angle) + 4*math.Sin(angle/11)
-			app.Append(0, t, math.Round(10*celsius)/10)
+			app.Append(0, t, temperature(i, t))
 			m.MaxTime = t
 		}
 		if err := w.Add(labels.FromStrings("__name__", historyMetric, "room", room), []chunks.Meta{m}); err != nil {
@@ -77,8 +93,9 @@ func writeTemperatures(ctx context.Context, dir string, from, to int64) (promtsd
 }
 
 // checkHistory returns an error unless a node reads every imported sample.
-func checkHistory(ctx context.Context, n *fleet.Node) error {
-	out, err := n.CLI(ctx, "query", "-t", tenantA, "-o", "json", "sum(count_over_time("+historyMetric+"[1y]))")
+func (d *demo) checkHistory(ctx context.Context, n *fleet.Node) error {
+	query := fmt.Sprintf("sum(count_over_time(%s[1y] @ %d))", historyMetric, d.historyEnd.Unix())
+	out, err := n.CLI(ctx, "query", "-t", tenantA, "-o", "json", query)
 	if err != nil {
 		return err
 	}

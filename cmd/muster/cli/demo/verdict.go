@@ -28,7 +28,7 @@ func (d *demo) verify(ctx context.Context) []string {
 		case !maps.Equal(counts, map[string]int{defaultTenant: wantUp, tenantA: wantUp, tenantB: wantUp}):
 			problems = append(problems, fmt.Sprintf("%s counts %v, want %d series for each tenant", n.Name, counts, wantUp))
 		}
-		if err := checkHistory(ctx, n); err != nil {
+		if err := d.checkHistory(ctx, n); err != nil {
 			problems = append(problems, fmt.Sprintf("query of the bucket on %s failed: %v", n.Name, err))
 		}
 		streamed, err := streamedTenants(ctx, n)
