@@ -57,7 +57,8 @@ func TestTheConsoleReadsALimitLikeTheCLI(t *testing.T) {
 	for _, name := range []string{"active_series", "request_bytes"} {
 		for text := range strings.SplitSeq(texts, "|") {
 			got := evaluate[string](b, fmt.Sprintf(`import('/console/limit.js').then((m) => String(m.parseLimit(%q, %q)))`, name, text))
-			if want, err := usertext.NumberOf(name, text); got != "undefined" {
+			want, err := usertext.NumberOf(name, text)
+			if got != "undefined" {
 				assert.NoError(t, err, "%s %q", name, text)
 				assert.Equal(t, strconv.FormatInt(want, 10), got, "%s %q", name, text)
 			}
