@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"syscall"
 
 	"github.com/urfave/cli/v2"
@@ -69,7 +70,7 @@ func verifyBucket(c *cli.Context, std stdio) error {
 	cfg := verify.Config{Bucket: timed, Dir: scratch.Name(), Tenant: c.String("tenant"), Labels: catalogue.Labels{Tenant: state.DefaultSettings().GetTenantLabel()}}
 	if !wantsJSON(c) { // stderr then has only a JSON error
 		cfg.Progress = func(position, total int, r verify.Result) {
-			std.notef("%d/%d %s %s\n", position, total, r.ID, r.State)
+			std.notef("%s %s (%d of the bucket's %d)\n", r.ID, r.State, position, total)
 		}
 	}
 	found, err := verify.Run(c.Context, cfg)
@@ -77,7 +78,7 @@ func verifyBucket(c *cli.Context, std stdio) error {
 		return unfinishedVerification(cmp.Or(c.Context.Err(), err), found)
 	}
 	if found.Blocks+len(found.Faults) == 0 {
-		return nothingToVerify(cfg.Tenant, found)
+		return nothingToVerify(cfg.Tenant, timed.Directory, found)
 	}
 	out := verifiedBucket{Passed: len(found.Faults) == 0 && found.CatalogueMs != 0, Tenant: cfg.Tenant, Report: found}
 	if wantsJSON(c) {
@@ -106,8 +107,13 @@ func unfinishedVerification(err error, found verify.Report) error {
 	return f
 }
 
-func nothingToVerify(tenant string, found verify.Report) error {
-	f := &failure{Code: exitFailed, Text: "the bucket has no block to verify", Next: "check the bucket's name or directory, and its prefix"}
+// nothingToVerify names the directory of a bucket that has one, because a relative path depends on the working directory.
+func nothingToVerify(tenant, directory string, found verify.Report) error {
+	f := &failure{Code: exitFailed, Text: "the bucket has no block to verify", Next: "check the bucket's name and prefix"}
+	if directory != "" {
+		path, _ := filepath.Abs(directory) // without a working directory, the listing has failed
+		f.Next = "check that " + path + " is the bucket's directory"
+	}
 	if tenant != "" {
 		f.Text += fmt.Sprintf(" for tenant %q", tenant)
 	}

@@ -45,6 +45,7 @@ func TestBucketVerifyPassesOnlyIfItHasReadIntactBlocks(t *testing.T) {
 	_, msg, code := runBucketVerify(t, conf)
 	require.Equal(t, exitFailed, code)
 	require.Contains(t, msg, "the bucket has no block to verify")
+	require.Contains(t, msg, root)
 	require.NoDirExists(t, root)
 
 	require.NoError(t, os.Mkdir(root, 0o700))
@@ -64,7 +65,7 @@ func TestBucketVerifyPassesOnlyIfItHasReadIntactBlocks(t *testing.T) {
 	publishCatalogue(t, root, id)
 	out, msg, code = runBucketVerify(t, conf, "-t", "team-a")
 	require.Equal(t, exitOK, code, msg)
-	require.Equal(t, "1/1 "+id.String()+" intact\n", msg)
+	require.Equal(t, id.String()+" intact (1 of the bucket's 1)\n", msg)
 	require.Contains(t, out, "\nPASSED: read every checksum of 1 block")
 
 	_, msg, code = runBucketVerify(t, conf, "-t", "team-b")
