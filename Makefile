@@ -98,6 +98,12 @@ test-thanos: build ## run the tests with a real Thanos, which must be on the PAT
 	@scripts/programs.sh $(BUILD) prometheus promtool
 	TEST_LONG=1 scripts/marked.sh Thanos $(INTEGRATION)
 
+# The stories mostly wait, so all twelve run at once.
+.PHONY: test-emulators
+test-emulators: ## run the tests with Azurite and fake-gcs-server, the emulators of Azure and GCS; installs them, and needs Node.js 26
+	@GO=$(GO) scripts/emulators.sh $(BUILD)
+	PATH="$(abspath $(BUILD))/bin:$$PATH" $(TEST) -count=1 -tags integration,gcs -timeout 30m -parallel 12 -run '^TestEmulators' ./ship ./cmd/muster/e2e
+
 LIFE_faults = -test.run '^Test(Life|ALaterBucketGetsPlainBlocks)$$' -days $(or $(DAYS),7)
 LIFE_calm = -test.run '^TestCalm$$' -hours $(or $(HOURS),3)
 

@@ -36,7 +36,7 @@ jobs:
     steps:
       - run: |
           apt-get update
-          apt-get install -y --no-install-recommends iproute2 nftables bzip2 ca-certificates curl git make
+          apt-get install -y --no-install-recommends iproute2 nftables bzip2 ca-certificates curl git libatomic1 make
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v4
         with:
@@ -46,6 +46,10 @@ jobs:
         with:
           go-version-file: go.mod
       - uses: mamba-org/setup-micromamba@v2 # installs MinIO
+      - if: matrix.part == 'emulators' # Azurite needs Node.js, which needs libatomic1
+        uses: actions/setup-node@v4
+        with:
+          node-version: 26
       - run: |
           curl -fsSL https://github.com/thanos-io/thanos/releases/download/v0.42.4/thanos-0.42.4.linux-amd64.tar.gz | tar -xz -C "$RUNNER_TEMP"
           echo "$RUNNER_TEMP/thanos-0.42.4.linux-amd64" >>"$GITHUB_PATH"
