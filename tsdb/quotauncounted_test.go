@@ -2,7 +2,9 @@ package tsdb
 
 import (
 	"testing"
+	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -67,6 +69,57 @@ func TestRefusedSeriesTakeNoPlacesAfterARestart(t *testing.T) {
 			require.Equal(t, 10, storeReplicated(t, db, hosts(10, at+1, 1)))
 			require.EqualValues(t, 10, engineOf(t, db).counter.total)
 			require.NoFileExists(t, engineOf(t, db).refusedPath())
+		})
+	}
+}
+
+// sendToAll plays the coordinator of three replicas: it sends each series in a request of its own, and uncounts the series
+// unless two replicas have stored it. It returns the number of acknowledged series.
+func sendToAll(t *testing.T, replicas []*DB, all []series) (acknowledged int) {
+	t.Helper()
+	for _, s := range all {
+		stored := 0
+		for _, db := range replicas {
+			stored += countOutcomes(write(t, db, false, s), Stored)
+		}
+		if stored >= 2 {
+			acknowledged++
+			continue
+		}
+		for _, db := range replicas {
+			require.NoError(t, db.Uncount(t.Context(), acme, shareOf(s)))
+		}
+	}
+	return acknowledged
+}
+
+// A rollout replaces all series of a tenant that sends three times its limit. The replicas compact their heads at different
+// times, so each in turn is the only replica with free places.
+func TestFreedPlacesAreUsedAlthoughReplicasCompactInTurn(t *testing.T) {
+	for name, q := range limitsOfTen() {
+		t.Run(name, func(t *testing.T) {
+			c := newClock(start.Add(time.Minute))
+			var replicas []*DB
+			for range 3 {
+				db := quotaDB(t, &q, func(cfg *Config) { cfg.Now, cfg.ChunkFileBytes = c.now, 1<<20 })
+				mustStore(t, db, hosts(1, c.now().UnixMilli()-1, 1)...) // opens the tenant before the next DB's check for leaks begins
+				replicas = append(replicas, db)
+			}
+			require.Equal(t, 10, sendToAll(t, replicas, hosts(30, c.now().UnixMilli(), 1)))
+			scrape := func() int {
+				c.advance(15 * time.Second)
+				return sendToAll(t, replicas, hosts(60, c.now().UnixMilli(), 1)[30:])
+			}
+			for round := range 3 {
+				for range 2 * activeFor / (15 * time.Second) {
+					scrape()
+				}
+				for _, db := range replicas {
+					db.Relief().CompactInOrder(t.Context(), 0)
+					scrape()
+				}
+				assert.Equal(t, 10, scrape(), "acknowledged series after compaction %d", round+1)
+			}
 		})
 	}
 }
