@@ -289,7 +289,7 @@ func (p *pass) appendGrowing(ref storage.SeriesRef, t int64, v sampleValue) (sto
 		p.engine.growth.count(buckets)
 		return p.app.Append(ref, labels.EmptyLabels(), 0, t, v.v, v.h, v.fh, p.opts)
 	}
-	if p.overQuota() {
+	if p.overQuota(false) {
 		return 0, errSeriesLimit
 	}
 	ls, ok := keepLabels(string(p.raw))

@@ -110,7 +110,7 @@ func (e *engine) appendRound(ctx context.Context, groups [][]deferredSample, opt
 func (e *engine) checkLimits(app storage.AppenderV2, s *deferredSample) Outcome {
 	byQuota := Stored
 	if s.isNew {
-		byQuota = e.checkQuota(s.labels, s.hash, s.replicated)
+		byQuota = e.checkQuota(s.labels, s.hash, s.replicated, false)
 	}
 	if byQuota == Stored && e.mayGrow() {
 		return Stored

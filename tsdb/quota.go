@@ -88,13 +88,13 @@ func (q Quota) limit(series int64, hasMargin, replicated bool) float64 {
 
 // headFactor is the multiple of a limit that the counted and the refused series in a head may reach together. A replica
 // that has free places while the others are full stores new series of every request, and DB.Uncount frees these places
-// again, so its head would otherwise grow without limit. At the bound it also refuses the samples of refused series,
-// which therefore leave the head.
+// again, so its head would otherwise grow without limit. The bound does not apply to series that are in the head.
+// Replicas compact in turn, and the next replica with free places needs this one for a quorum.
 const headFactor = 2
 
 // isFull reports whether a result of Quota.limit leaves no room for another series.
-func isFull(counted, refused, limit float64) bool {
-	return counted >= limit || counted+refused >= headFactor*limit
+func isFull(counted, refused, limit float64, isInHead bool) bool {
+	return counted >= limit || !isInHead && counted+refused >= headFactor*limit
 }
 
 // isLimited reports whether the tenant has a limit on all its series, or on the series of a metric.
@@ -129,15 +129,15 @@ func (u Usage) Quotas() (all []QuotaUse) {
 	return all
 }
 
-// overQuota reports whether creating the current series would exceed the quota, and sets p.refusal.
-func (p *pass) overQuota() bool {
-	p.refusal = p.engine.checkQuota(viewBytes(p.raw), p.hash, p.replicated)
+// overQuota reports whether counting the current series would exceed the quota, and sets p.refusal.
+func (p *pass) overQuota(isInHead bool) bool {
+	p.refusal = p.engine.checkQuota(viewBytes(p.raw), p.hash, p.replicated, isInHead)
 	return p.refusal != Stored
 }
 
-// checkQuota returns Stored if the quota allows the creation of a series, and otherwise the outcome of its samples. The
+// checkQuota returns Stored if the quota allows another counted series, and otherwise the outcome of its samples. The
 // caller holds the writing lock.
-func (e *engine) checkQuota(raw string, hash uint64, replicated bool) Outcome {
+func (e *engine) checkQuota(raw string, hash uint64, replicated, isInHead bool) Outcome {
 	g := &e.growth
 	if !g.quotaKnown {
 		g.quota, g.quotaKnown = e.cfg.Quota(e.key), true
@@ -148,9 +148,9 @@ func (e *engine) checkQuota(raw string, hash uint64, replicated bool) Outcome {
 	}
 	outcome, counted := Stored, e.counter.countIn(q.Slots)
 	switch {
-	case e.isMetricFull(q, raw, replicated):
+	case e.isMetricFull(q, raw, replicated, isInHead):
 		outcome = MetricLimit
-	case q.Series > 0 && isFull(float64(counted), float64(e.counter.refusedIn(q.Slots)), q.limit(q.Series, false, replicated)):
+	case q.Series > 0 && isFull(float64(counted), float64(e.counter.refusedIn(q.Slots)), q.limit(q.Series, false, replicated), isInHead):
 		outcome = SeriesLimit
 	}
 	if outcome != Stored && g.readmitting.Load() { // the series may be about to get its place back, so the refusal must be retryable
@@ -163,7 +163,7 @@ func (e *engine) checkQuota(raw string, hash uint64, replicated bool) Outcome {
 // recount makes a series that was excluded from the tenant's series limit (see DB.Uncount) count
 // again, if the limit allows it. Otherwise it refuses all samples of the series and returns false.
 func (p *pass) recount(share Share, ref storage.SeriesRef) bool {
-	if !p.overQuota() {
+	if !p.overQuota(true) {
 		p.engine.counter.recount(ref)
 		return true
 	}

@@ -14,7 +14,7 @@ import (
 
 // isMetricFull reports whether the metric of a new series has reached its limit. The check has a margin, because a limit
 // per metric is often too small for an even spread over the slots.
-func (e *engine) isMetricFull(q Quota, raw string, replicated bool) bool {
+func (e *engine) isMetricFull(q Quota, raw string, replicated, isInHead bool) bool {
 	if q.PerMetric == nil || !canonical(raw) { // the append refuses invalid labels
 		return false
 	}
@@ -26,11 +26,11 @@ func (e *engine) isMetricFull(q Quota, raw string, replicated bool) bool {
 	most := q.limit(limit, true, replicated)
 	refused := e.counter.refusedOfMetric(name, q.Slots)
 	atMost, isExact := e.counter.metricIn(name, q.Slots)
-	if !isExact && isFull(atMost, refused, most) {
+	if !isExact && isFull(atMost, refused, most, isInHead) {
 		e.countOutside(name, q.Slots)
 		atMost, _ = e.counter.metricIn(name, q.Slots)
 	}
-	return isFull(atMost, refused, most)
+	return isFull(atMost, refused, most, isInHead)
 }
 
 // metricIn returns an upper bound for a metric's counted series in the slot set, and whether that is their number.
