@@ -106,3 +106,25 @@ func TestAMetricKeepsItsRoomAfterANodeHasLostSlots(t *testing.T) {
 	outcomes := write(t, db, false, slices.DeleteFunc(hosts(6000, at+2, 1), isMoved)...)
 	require.Equal(t, 2642, countOutcomes(outcomes, Stored), "half the limit, and four standard deviations")
 }
+
+// The node has lost half of its slots, but still has their refused series. Series of another metric are then refused in
+// the remaining slots.
+func TestRefusedSeriesOfLostSlotsTakeNoRoomFromAMetric(t *testing.T) {
+	q, at := Quota{PerMetric: limitUp(5000), Slots: whole(64)}, start.UnixMilli()
+	db := quotaDB(t, &q, func(cfg *Config) { cfg.Now = newClock(start).now })
+	refuse := func(all []series) {
+		mustStore(t, db, all...)
+		require.NoError(t, db.Uncount(t.Context(), acme, shareOf(all...)))
+	}
+	refuse(hosts(10_000, at, 1)[5000:])
+	q.Slots = NewSlotSet(64, func(slot int) bool { return slot < 32 })
+	isMoved := func(s series) bool { return !q.Slots.has(viewLabels(s.labels).Hash()) }
+	var others []series
+	for i := range 20_000 {
+		others = append(others, series{metric("other", "i", fmt.Sprint(i)), []sample{{at, 1}}})
+	}
+	refuse(slices.DeleteFunc(others, isMoved))
+
+	admitted := slices.DeleteFunc(hosts(4000, at+1, 1), isMoved)
+	require.Equal(t, len(admitted), countOutcomes(write(t, db, false, admitted...), Stored))
+}
