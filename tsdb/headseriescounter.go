@@ -124,11 +124,11 @@ func (c *seriesCounter) refusedIn(p *SlotSet) int64 {
 	return c.refused.in(p)
 }
 
-// refusedOfMetric estimates how many of the refused series in the slot set belong to a metric.
-func (c *seriesCounter) refusedOfMetric(name string, p *SlotSet) float64 {
+// isRefused reports whether a series is excluded from the quota because a write has refused it.
+func (c *seriesCounter) isRefused(ref storage.SeriesRef) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.refused.among(hashMetric(name), c.refused.in(p))
+	return c.uncounted[ref].isRefused
 }
 
 // countIn returns the number of series in the slot set. The result is cached, and is recomputed

@@ -51,6 +51,13 @@ func (c *placeCounts) among(metric uint64, n int64) float64 {
 	return float64(c.metrics[metric]) * float64(n) / float64(max(c.total, 1))
 }
 
+// atMost returns an upper bound for a metric's series in the slot set, and whether that is their number.
+func (c *placeCounts) atMost(metric uint64, p *SlotSet) (n float64, isExact bool) {
+	hasOnlyThese := c.in(p) == c.total
+	outside, isCounted := c.outside[metric]
+	return float64(c.metrics[metric] - outside), hasOnlyThese || isCounted
+}
+
 // in is like scan, but caches the result for the last slot set.
 func (c *placeCounts) in(p *SlotSet) int64 {
 	if c.lastPart != p {

@@ -24,23 +24,22 @@ func (e *engine) isMetricFull(q Quota, raw string, replicated, isInHead bool) bo
 		return false
 	}
 	most := q.limit(limit, true, replicated)
-	refused := e.counter.refusedOfMetric(name, q.Slots)
-	atMost, isExact := e.counter.metricIn(name, q.Slots)
-	if !isExact && isFull(atMost, refused, most, isInHead) {
+	counted, refused, isExact := e.counter.metricIn(name, q.Slots)
+	if !isExact && isFull(counted, refused, most, isInHead) {
 		e.countOutside(name, q.Slots)
-		atMost, _ = e.counter.metricIn(name, q.Slots)
+		counted, refused, _ = e.counter.metricIn(name, q.Slots)
 	}
-	return isFull(atMost, refused, most, isInHead)
+	return isFull(counted, refused, most, isInHead)
 }
 
-// metricIn returns an upper bound for a metric's counted series in the slot set, and whether that is their number.
-func (c *seriesCounter) metricIn(name string, p *SlotSet) (atMost float64, isExact bool) {
+// metricIn returns upper bounds for a metric's counted and refused series in the slot set, and whether both are exact.
+func (c *seriesCounter) metricIn(name string, p *SlotSet) (counted, refused float64, isExact bool) {
 	metric := hashMetric(name)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	hasOnlyThese := c.in(p) == c.total
-	outside, isCounted := c.outside[metric]
-	return float64(c.metrics[metric] - outside), hasOnlyThese || isCounted
+	counted, isCountedExact := c.atMost(metric, p)
+	refused, isRefusedExact := c.refused.atMost(metric, p)
+	return counted, refused, isCountedExact && isRefusedExact
 }
 
 // countOutside makes metricIn exact for a metric, until the slot set changes. After a move, the head also has series of
@@ -56,17 +55,24 @@ func (e *engine) countOutside(name string, p *SlotSet) {
 		return
 	}
 	c := e.counter
-	var outside int32
+	var outside, refusedOutside int32
 	var builder labels.ScratchBuilder
 	for refs.Next() {
-		if ix.Series(refs.At(), &builder, nil) == nil && !p.has(c.keyOf(builder.Labels().Hash())) && !c.isUncounted(refs.At()) {
+		if ix.Series(refs.At(), &builder, nil) != nil || p.has(c.keyOf(builder.Labels().Hash())) {
+			continue
+		}
+		if !c.isUncounted(refs.At()) {
 			outside++
+		} else if c.isRefused(refs.At()) {
+			refusedOutside++
 		}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.in(p)
 	c.outside[hashMetric(name)] = outside
+	c.refused.in(p)
+	c.refused.outside[hashMetric(name)] = refusedOutside
 }
 
 // SeriesByMetric estimates how many of a tenant's series in a set of slots, which may be nil, belong to each metric. Its
