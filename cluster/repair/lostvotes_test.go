@@ -99,3 +99,46 @@ func TestAVoteIsDecidedIfARemovedReplicaWasCopied(t *testing.T) {
 		})
 	}
 }
+
+// 5 has won a poll, so n1 has a ruling and records no later tie. After a move, n4 and n5 acknowledge 7, and n1 copies their epoch.
+func TestAnAcknowledgedValueStaysIfItsTargetHasARulingForAnother(t *testing.T) {
+	withCopiedEpochs(t, 3, 3, func(t *testing.T, b *testCluster) {
+		c := b.contest(false, 9, 5, 5)
+		b.missing("n2", "n1", c.at, 1)
+		require.NoError(t, b.nodes[0].healer.round(t.Context()))
+		require.Equal(t, []float64{1, 5}, c.stored(b.nodes[0]))
+		n4, n5 := b.join("n4"), b.join("n5")
+		b.moveAllTo(2, 3, 4)
+		b.moveAllTo(3, 4, 5)
+		c.put(n4, 0, 7)
+		c.put(n5, 0, 7)
+		time.Sleep(2 * time.Minute)
+		epochs := b.moveAllTo(1, 4, 5)
+		assign := &clusterpb.AssignTargets{Ring: epochs.GetRing()}
+		for _, e := range epochs.GetEpochs() {
+			assign.Epochs = append(assign.Epochs, &clusterpb.Assignment{Slot: e.GetSlot(), To: e.GetTo(), Stores: []uint32{1}})
+		}
+		b.ApplyAt(time.Now().UnixMilli(), assign)
+		b.copyEpochs()
+		b.missing("n3", "n4", c.at, 1)
+		b.missing("n3", "n5", c.at, 1)
+		c.closeWindow()
+		require.Contains(t, slices.Concat(c.stored(n4), c.stored(n5)), 7.0)
+	})
+}
+
+// moveAllTo gives all slots to the stores, and returns the command that has closed the ended epochs.
+func (b *testCluster) moveAllTo(stores ...uint32) *clusterpb.CloseEpochs {
+	r := b.State().RingByID(b.State().Tenant("acme").GetRoute().GetRing())
+	closed := &clusterpb.CloseEpochs{Ring: r.Spec.GetId()}
+	cmd := &clusterpb.MoveSlots{Ring: r.Spec.GetId()}
+	for i := range r.Table.Slots() {
+		cmd.Steps = append(cmd.Steps, &clusterpb.SlotStep{Slot: uint32(i), Replicas: stores, Quorum: 2, Base: r.Table.At(i).Changed})
+	}
+	b.ApplyAt(time.Now().UnixMilli(), cmd)
+	for i := range r.Table.Slots() {
+		closed.Epochs = append(closed.Epochs, &clusterpb.EpochKey{Slot: uint32(i), To: b.State().Revision()})
+	}
+	b.ApplyAt(time.Now().UnixMilli(), closed)
+	return closed
+}
