@@ -138,6 +138,9 @@ func (c *Conflict) Rulings(absent int) (out []chunks.Meta, _ error) {
 	}
 	for i, v := range c.Values {
 		own, doubtful := c.ownValue(v.Hash), v.Outvoted || v.Lead < absent
+		if !decided && v.Won && own.Holders == 0 { // next to a copy of the earlier winner, the local value would lose the next poll
+			doubtful = true
+		}
 		mark, losers := vote.Copy, []uint64(nil)
 		switch {
 		case doubtful && (decided || own.Tied || c.hasWon()):
