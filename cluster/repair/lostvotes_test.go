@@ -102,6 +102,12 @@ func TestAVoteIsDecidedIfARemovedReplicaWasCopied(t *testing.T) {
 
 // 5 has won a poll, so n1 has a ruling and records no later tie. After a move, n4 and n5 acknowledge 7, and n1 copies their epoch.
 func TestAnAcknowledgedValueStaysIfItsTargetHasARulingForAnother(t *testing.T) {
+	for _, last := range [][]uint32{{1, 4, 5}, {1, 3, 4}} { // in the second case, only the copied epoch has both voters
+		t.Run(fmt.Sprint(last), func(t *testing.T) { requireSecondValueStays(t, last) })
+	}
+}
+
+func requireSecondValueStays(t *testing.T, lastReplicas []uint32) {
 	withCopiedEpochs(t, 3, 3, func(t *testing.T, b *testCluster) {
 		c := b.contest(false, 9, 5, 5)
 		b.missing("n2", "n1", c.at, 1)
@@ -113,7 +119,7 @@ func TestAnAcknowledgedValueStaysIfItsTargetHasARulingForAnother(t *testing.T) {
 		c.put(n4, 0, 7)
 		c.put(n5, 0, 7)
 		time.Sleep(2 * time.Minute)
-		epochs := b.moveAllTo(1, 4, 5)
+		epochs := b.moveAllTo(lastReplicas...)
 		assign := &clusterpb.AssignTargets{Ring: epochs.GetRing()}
 		for _, e := range epochs.GetEpochs() {
 			assign.Epochs = append(assign.Epochs, &clusterpb.Assignment{Slot: e.GetSlot(), To: e.GetTo(), Stores: []uint32{1}})
