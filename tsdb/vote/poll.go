@@ -20,6 +20,7 @@ type Poll struct {
 
 	outvoted []uint64 // values that lost an earlier poll
 	tied     uint32   // nodes that have a Tied ruling
+	won      uint32   // nodes that have a Won ruling
 }
 
 // An Epoch describes the replicas of a series in one period.
@@ -57,6 +58,7 @@ func (p *Poll) Add(hash uint64, nodes uint32, chunk []byte) int {
 	switch mark, outvoted := parseMark(chunk); mark {
 	case Won:
 		p.Values[i].Won, p.outvoted = true, append(p.outvoted, outvoted...)
+		p.won |= nodes
 		fallthrough
 	case Original:
 		p.Values[i].Voters |= nodes
@@ -144,7 +146,7 @@ func (p *Poll) mayBeAcknowledged(v Value) bool {
 	for _, e := range p.Epochs {
 		unknown &^= e.Replicas
 	}
-	holders := v.Holders
+	holders := v.Holders | p.won // a node with a Won ruling records no later tie, so it may lack a value that it has seen
 	if v.Tied {
 		holders |= p.tied
 	}
