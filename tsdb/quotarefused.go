@@ -55,7 +55,7 @@ func (e *engine) restoreRefused(ctx context.Context) error {
 	} else if err != nil {
 		return err
 	}
-	if err := os.Remove(e.refusedPath()); err != nil {
+	if err := errors.Join(os.Remove(e.refusedPath()), durable.Sync(e.dir)); err != nil { // an outdated list would uncount admitted series
 		return err
 	}
 	listed := map[uint64]bool{}
