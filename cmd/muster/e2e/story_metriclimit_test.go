@@ -120,6 +120,7 @@ func TestThePrintedCommandsRaiseTheLimitOfAMetricAndFreeItsPlaces(t *testing.T) 
 		}
 		b.cli(0, wordsOf("tenant create pay --samples-per-second 10")...)
 		b.write(0, "pay", next("big", 30)...)
+		time.Sleep(time.Second) // the third replica stores them after the response, and counts a third of them
 		got := b.warnings(wordsOf("tenant set pay --series-per-metric 20,up=0")...)
 		require.Contains(t, got, `metric "big" already has 30 series`)
 		b.write(0, "pay", next("up", 50)...)
