@@ -60,21 +60,11 @@ func TestARefusedValueGetsNoMajorityFromTwoMoves(t *testing.T) {
 	withCopiedEpochs(t, 3, 3, func(t *testing.T, b *testCluster) {
 		c := contestAcrossMove(b)
 		time.Sleep(2 * time.Minute)
-		b.moveToN5()
-		c.put(b.nodes[4], 0, 9)
+		n5 := b.join("n5")
+		b.moveAllTo(2, 3, 5)
+		c.put(n5, 0, 9)
 		c.requireAnswer(0)
 	})
-}
-
-func (b *testCluster) moveToN5() {
-	b.Join("n5")
-	b.start("n5")
-	r := b.State().RingByID(b.State().Tenant("acme").GetRoute().GetRing())
-	cmd := &clusterpb.MoveSlots{Ring: r.Spec.GetId()}
-	for i := range r.Table.Slots() {
-		cmd.Steps = append(cmd.Steps, &clusterpb.SlotStep{Slot: uint32(i), Replicas: []uint32{2, 3, 5}, Quorum: 2, Base: r.Table.At(i).Changed})
-	}
-	b.ApplyAt(time.Now().UnixMilli(), cmd)
 }
 
 // A replica was removed before the conflict. Had it acknowledged 9, the target that replaced it would have a copy.
