@@ -88,8 +88,8 @@ func (q Quota) limit(series int64, hasMargin, replicated bool) float64 {
 
 // headFactor is the multiple of a limit that the counted and the refused series in a head may reach together. A replica
 // that has free places while the others are full stores new series of every request, and DB.Uncount frees these places
-// again, so its head would otherwise grow without limit. The bound does not apply to series that are in the head.
-// Replicas compact in turn, and the next replica with free places needs this one for a quorum.
+// again, so its head would otherwise grow without limit. The bound does not apply to series that are in the head:
+// replicas compact in turn, so a series gets its quorum only if the first replica with free places accepts it again later.
 const headFactor = 2
 
 // isFull reports whether a result of Quota.limit leaves no room for another series.
