@@ -1,6 +1,6 @@
 // Components shared by the views.
 
-import { html, useEffect, useRef, useState } from './lib/ui.js'
+import { html, useEffect, useLayoutEffect, useRef, useState } from './lib/ui.js'
 import { Icon } from './icons.js'
 import { averaged, Spark } from './graph.js'
 import { request } from './api.js'
@@ -124,13 +124,15 @@ export function Disruption({ of, tenant }) {
 /** A modal dialog that opens when it is mounted. */
 export function Dialog({ title, onClose, children }) {
   const ref = useRef()
-  useEffect(() => {
+  useLayoutEffect(() => {
     const dialog = ref.current
     dialog.showModal()
     return () => dialog.close() // restores the keyboard focus
   }, [])
+  // A removed dialog gets its event later, when another one may be open.
+  const closed = (e) => e.target.isConnected && onClose()
   return html`
-    <dialog ref=${ref} onClose=${onClose} aria-label=${title} data-test="dialog">
+    <dialog ref=${ref} onClose=${closed} aria-label=${title} data-test="dialog">
       <form method="dialog" onSubmit=${(e) => e.preventDefault()}><h1>${title}</h1>${children}</form>
     </dialog>`
 }

@@ -1,6 +1,6 @@
 // Tenant view: one tenant's usage and refused writes in the last hour, and its configuration.
 
-import { html, useRef, useState } from '../lib/ui.js'
+import { html, useState } from '../lib/ui.js'
 import { useLive, useStatus } from '../live.js'
 import { request, withQuery } from '../api.js'
 import { ago, bytes, count, exact, percent, plural, shellWord } from '../format.js'
@@ -103,7 +103,7 @@ function Limits({ t, of, me }) {
 /** A dialog that edits the limits and then previews the change. */
 function ChangeLimits({ tenant: current, onClose }) {
   const [tenant] = useState(current) // the version must belong to the edited limits
-  const [typed, setTyped] = useState({}), [ready, setReady] = useState(false), next = useRef(false)
+  const [typed, setTyped] = useState({}), [ready, setReady] = useState(false)
   const path = '/tenants/' + encodeURIComponent(tenant.id), before = Object.fromEntries(effectiveLimits(tenant)), names = Object.keys(before)
   const textOf = (name) => typed[name] ?? String(tenant.limits?.[name] ?? '')
   const isDefault = (name) => ['', 'default'].includes(textOf(name).trim())
@@ -120,14 +120,10 @@ function ChangeLimits({ tenant: current, onClose }) {
         <p class="soft">${edited.length > 0 ? 'The limits apply cluster-wide, starting with the next request.' : 'No limit changes.'}</p><//>`
   }
   const problemOf = (name) => (isDefault(name) || limits[name] !== undefined ? '' : `Enter a whole number, such as ${isSize(name) ? '4096 or 32MiB' : '5000, 50k or 1.5M'}.`)
-  const preview = (e) => {
-    if (!e.currentTarget.form.reportValidity()) return
-    next.current = true
-    setReady(true)
-  }
+  const preview = (e) => setReady(e.currentTarget.form.reportValidity())
   // The fields are text inputs, because a number input drops keys such as k, and keeps the remaining digits.
   return html`
-    <${Dialog} title=${'Limits of ' + tenant.id} onClose=${() => next.current || onClose()}>
+    <${Dialog} title=${'Limits of ' + tenant.id} onClose=${onClose}>
       <p class="soft">0 means no limit. Leave a field empty to use the default.</p>
       <div class="fields">${names.map((name) => html`
         <label class="field"><span>${words(name)}</span>
