@@ -153,7 +153,7 @@ func (b *browser) do(steps ...chromedp.Action[chromedp.Void]) {
 
 func (b *browser) click(name string) {
 	b.t.Helper()
-	b.do(chromedp.Click(named(name)))
+	b.do(clickOn(named(name)))
 }
 
 func (b *browser) write(name, text string) {

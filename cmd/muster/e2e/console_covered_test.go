@@ -29,7 +29,7 @@ func TestTheTenantsConsoleOffersTheCoveredTenants(t *testing.T) {
 	require.Contains(t, b.sees("answer", "1 result"), "shared")
 	b.sees("metric", "metric of shared")
 
-	open := func(view string) { b.do(chromedp.Click(chromedp.CSS(`nav a[href^="#/` + view + `?"]`))) }
+	open := func(view string) { b.do(clickOn(chromedp.CSS(`nav a[href^="#/` + view + `?"]`))) }
 	open("")
 	b.sees("limits", "usage of shared")
 	b.sees("limits", "limit of shared")

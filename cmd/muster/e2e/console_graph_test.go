@@ -75,7 +75,7 @@ func linesStack(b *browser) {
 	}
 	b.goTo(fmt.Sprintf("query?tenant=a&end=%d&expr=%s", graphEnd, url.QueryEscape(strings.Join(terms, " or "))))
 	b.pointsAt(0.5, 1, `{i="3"}4`)
-	b.do(chromedp.Click(chromedp.CSS(`[aria-label="graph type"] [aria-pressed=false]`)))
+	b.do(clickOn(chromedp.CSS(`[aria-label="graph type"] [aria-pressed=false]`)))
 	height := func(value float64) float64 { return (value + 4) / 12 }
 	b.pointsAt(0.5, height(3), `{i="1"}2`)
 	require.Equal(b.t, "1", b.parameter("stacked"))
@@ -89,7 +89,7 @@ func linesStack(b *browser) {
 	b.sees("other", "NaN")
 	b.pointsAt(0.9, height(7), "")
 
-	b.do(chromedp.Click(chromedp.CSS(".legend .holder:nth-child(4)")))
+	b.do(clickOn(chromedp.CSS(".legend .holder:nth-child(4)")))
 	b.pointsAt(0.5, 0.1, `{i="3"}4`) // hidden lines add nothing to the stack
 }
 

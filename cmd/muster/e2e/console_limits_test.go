@@ -19,8 +19,25 @@ import (
 )
 
 func (b *browser) closeDialog() {
-	b.do(chromedp.Click(chromedp.CSS("dialog footer button")))
+	b.do(clickOn(chromedp.CSS("dialog footer button")))
 	b.until("the dialog is closed", func() bool { return b.texts("dialog") == "" })
+}
+
+// reopensDialog closes the dialog and opens it again before the browser reports the closing. It must then stay open.
+func (b *browser) reopensDialog(button string) {
+	b.t.Helper()
+	const isOpen = `document.querySelector('dialog')?.open === true`
+	b.until("the dialog is open", func() bool { return evaluate[bool](b, isOpen) })
+	evaluate[bool](b, fmt.Sprintf(`(async () => {
+		const former = document.querySelector('dialog')
+		const closed = new Promise((resolve) => former.addEventListener('close', resolve))
+		former.querySelector('footer button').click()
+		await Promise.resolve()
+		document.querySelector(%q).click()
+		await closed
+		return true
+	})()`, named(button)))
+	require.True(b.t, evaluate[bool](b, isOpen), "the former dialog has closed the new one")
 }
 
 func TestTheConsoleReadsALimitLikeTheCLI(t *testing.T) {
@@ -48,6 +65,7 @@ func TestTheConsoleReadsALimitLikeTheCLI(t *testing.T) {
 	b.goTo("tenants/a")
 	b.sees("limits", "of 6")
 	b.click("change-limits")
+	b.reopensDialog("change-limits")
 	b.write("active_series", "\b")
 	b.click("next")
 	b.sees("dialog", "set a --active-series default")

@@ -63,7 +63,7 @@ func TestAPageThatNeedsATenantListsThemOrOpensTheOnlyOne(t *testing.T) {
 	b.do(chromedp.Reload())
 	require.Regexp(t, `(?s)a.*series.*idle.*0 series`, b.sees("tenant-list", "idle"))
 	b.screenshot("tenant-list")
-	b.do(chromedp.Click(chromedp.CSS("[data-test=tenant-list] a")))
+	b.do(clickOn(chromedp.CSS("[data-test=tenant-list] a")))
 	b.sees("metric-costs", "first")
 	require.Equal(t, "a", b.parameter("tenant"))
 }

@@ -83,7 +83,7 @@ func rulesAreFoundByName(b *browser) {
 
 func graphsReachBackAYear(b *browser) {
 	b.goTo("query?tenant=team-a&expr=" + url.QueryEscape("sum(missing) or vector(4242 + time() % 86400) and vector(time() % 3600) == 0"))
-	b.do(chromedp.Click(chromedp.CSS("[aria-label=period] button:last-child")))
+	b.do(clickOn(chromedp.CSS("[aria-label=period] button:last-child")))
 	b.sees("last-value", "4242") // the step is a day
 	require.Contains(b.t, evaluate[string](b, `location.hash`), "range=31536000")
 	b.screenshot("prefix-year")

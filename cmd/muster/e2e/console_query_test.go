@@ -210,7 +210,7 @@ func queriesAreKeptInTheURL(b *browser) {
 	const second = "[data-test=panel] + [data-test=panel] "
 	b.do(chromedp.SendKeys(chromedp.CSS(second+"[data-test=expression]"), "2*3\r"))
 	b.sees("last-value", "1789999920\n6")
-	b.do(chromedp.Click(chromedp.CSS(second + "[data-test=format]")))
+	b.do(clickOn(chromedp.CSS(second + "[data-test=format]")))
 	b.sees("expression", "2 * 3")
 	b.do(chromedp.Reload())
 	b.sees("last-value", "1789999920\n6")

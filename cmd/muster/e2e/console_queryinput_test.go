@@ -113,7 +113,7 @@ func typedDatesAreAppliedOrRefused(b *browser, _ int64) {
 	for _, keys := range []string{"0231\r", "\b\r"} {
 		b.typesTime("to", keys)
 		b.sees("time-refused", `"to" is not a valid time`)
-		b.do(chromedp.Click(chromedp.CSS("[aria-label=period] button")))
+		b.do(clickOn(chromedp.CSS("[aria-label=period] button")))
 		b.until("a period replaces the refused time", func() bool { return b.texts("time-refused") == "" })
 	}
 }
@@ -140,7 +140,7 @@ func aChosenMetricFitsTheQuery(b *browser, end int64) {
 	choose := func(position int, want string) {
 		b.click("list-metrics")
 		b.sees("metric", "requests_total\nup")
-		b.do(chromedp.Click(chromedp.CSS(fmt.Sprintf(".metrics li:nth-child(%d) button", position))))
+		b.do(clickOn(chromedp.CSS(fmt.Sprintf(".metrics li:nth-child(%d) button", position))))
 		b.until("the list has closed", func() bool { return b.texts("metrics") == "" })
 		require.Equal(b.t, want, b.texts("expression"))
 	}

@@ -23,7 +23,7 @@ func TestOneBrowserServesTwoTenants(t *testing.T) {
 	first := waiting.tab(link + "team-a")
 	token := n.newTenantToken("team-a")
 	first.write("token", token)
-	first.do(chromedp.Click(chromedp.CSS("[type=checkbox]")))
+	first.do(clickOn(chromedp.CSS("[type=checkbox]")))
 	first.clickAndLoad("sign-in")
 	first.sees("results", "42")
 	waiting.sees("cluster", "team-a")
@@ -33,7 +33,7 @@ func TestOneBrowserServesTwoTenants(t *testing.T) {
 	assert.Contains(t, second.sees("refused", "team-a"), `this link is for tenant "team-b"`)
 	assert.Empty(t, second.texts("results"))
 	second.write("token", n.newTenantToken("team-b"))
-	second.do(chromedp.Click(chromedp.CSS("[type=checkbox]")))
+	second.do(clickOn(chromedp.CSS("[type=checkbox]")))
 	second.clickAndLoad("sign-in")
 	second.sees("results", "42")
 
@@ -71,7 +71,7 @@ func TestTheTenantsConsoleKeepsSecrets(t *testing.T) {
 		assert.Equal(t, c.want, evaluate[string](b, fmt.Sprintf(shown, c.text, c.cause)))
 	}
 
-	b.do(chromedp.Click(chromedp.CSS("nav a")))
+	b.do(clickOn(chromedp.CSS("nav a")))
 	assert.Contains(t, b.sees("refusals", "Nothing was refused"), "an unknown token", "an empty list does not prove that all samples were stored")
 
 	b.click("switch-tenant")

@@ -103,7 +103,7 @@ func visitTenantViews(b *browser) {
 	b.goTo("query?expr=" + url.QueryEscape(consoletest.Hostile))
 	b.tenantSees("panel", "parse error")
 	b.goTo("queries")
-	b.do(chromedp.Click(chromedp.CSS("[data-test=recent-queries] .switch button:last-child")))
+	b.do(clickOn(chromedp.CSS("[data-test=recent-queries] .switch button:last-child")))
 	b.tenantSees("finished-query", consoletest.Hostile)
 }
 

@@ -46,7 +46,7 @@ func TestOneSearchInTheServedManualFindsTheRemedy(t *testing.T) {
 			} {
 				page.opens(chromedp.SendKeys(named("search"), symptom+"\r"), "article")
 				page.screenshot(name + "-search")
-				page.opens(chromedp.Click(chromedp.CSS("article:first-of-type a")), ":target")
+				page.opens(clickOn(chromedp.CSS("article:first-of-type a")), ":target")
 				section := evaluate[string](page, `[...document.querySelectorAll(':target ~ :not(:target ~ h2 ~ *)')].map((e) => e.innerText).join(' ')`)
 				require.Contains(t, section, remedy, symptom)
 				require.True(t, evaluate[bool](page, "document.documentElement.scrollWidth <= innerWidth"), "the page scrolls sideways")

@@ -152,7 +152,7 @@ func TestResultsAreSortedAndCopied(t *testing.T) {
 	first := func() string {
 		return evaluate[string](b, `document.querySelector('[data-test=results] tbody td').innerText`)
 	}
-	b.do(chromedp.Click(chromedp.CSS("[data-test=results] th button")), chromedp.Click(chromedp.CSS("[data-test=results] th button")))
+	b.do(clickOn(chromedp.CSS("[data-test=results] th button")), clickOn(chromedp.CSS("[data-test=results] th button")))
 	b.until("the last one is first", func() bool { return first() == "10.0.0.11:9100" })
 	b.click("copy")
 	rows := strings.Split(strings.TrimSpace(b.pastes()), "\n")

@@ -36,8 +36,8 @@ func TestAnOperatorFindsWhatGrows(t *testing.T) {
 	first := evaluate[string](w, `document.querySelector('tbody tr').innerText`)
 	require.True(t, strings.HasPrefix(first, "noisy"), first)
 
-	w.do(chromedp.Click(chromedp.CSS(`[data-test=tenant-noisy] a`)))
-	w.do(chromedp.Click(chromedp.CSS(`a[href="#/cardinality?tenant=noisy"]`)))
+	w.do(clickOn(chromedp.CSS(`[data-test=tenant-noisy] a`)))
+	w.do(clickOn(chromedp.CSS(`a[href="#/cardinality?tenant=noisy"]`)))
 	metrics := w.sees("newSeriesCountByMetricName", "requests_by_user")
 	require.Less(t, strings.Index(metrics, "requests_by_user"), strings.Index(metrics, "up"), metrics)
 	require.Contains(t, metrics, "170")
