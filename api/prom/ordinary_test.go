@@ -250,13 +250,23 @@ func TestOrdinaryQueriesNeedABudgetInProportionToPrometheus(t *testing.T) {
 			b.members[0].api.ServeTenant(client, httptest.NewRequestWithContext(t.Context(), http.MethodGet, q.url(), nil), "a")
 			what := fmt.Sprintf("seed %d, %d nodes, %s over %v by %v, for which Prometheus needs %d MiB", *ordinarySeed, len(b.members), q.expr, q.length, q.step, heap>>20)
 			t.Logf("%s: charged %d MiB", what, charged>>20)
-			if w.Code != http.StatusOK {
+			switch {
+			case w.Code != http.StatusOK:
 				t.Errorf("%s: %s", what, w.Body)
-			} else if !strings.HasPrefix(w.Body.String(), want) && !sameInAnyOrder(t, w.Body.String(), want+"}") {
+			case strings.Contains(q.expr, "avg("): // a folded average can differ in its last bits
+				requireNearlyEqual(t, dataOf(t, want+"}"), dataOf(t, w.Body.String()), "avg", what)
+			case !strings.HasPrefix(w.Body.String(), want) && !sameInAnyOrder(t, w.Body.String(), want+"}"):
 				t.Errorf("%s: the results differ:\n%.300s\n%.300s", what, w.Body, want)
 			}
 		}
 	}
+}
+
+// dataOf returns a response without its annotations.
+func dataOf(t *testing.T, body string) reply {
+	var r reply
+	require.NoError(t, json.Unmarshal([]byte(body), &r))
+	return reply{Data: r.Data}
 }
 
 // sameInAnyOrder reports whether two responses have the same series.
