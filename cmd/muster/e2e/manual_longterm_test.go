@@ -277,7 +277,10 @@ func (p *pageFollower) answersGrafana(now time.Time) {
 	file := strings.ReplaceAll(p.replacer.Replace(readDoc(t, "docs/examples/grafana.yml")), "${MUSTER_TOKEN}", token)
 	require.Equal(t, "Authorization", valueAt(t, file, "datasources", "jsonData", "httpHeaderName1"))
 	api, header := valueAt(t, file, "datasources", "url")+"/api/v1/", valueAt(t, file, "datasources", "secureJsonData", "httpHeaderValue1")
-	require.Equal(t, "http://"+p.nodes[0].cfg.Write+"/api/v1/", api)
+	require.Equal(t, "https://"+p.nodes[0].cfg.Write+"/api/v1/", api)
+	verified := p.senderTLS()
+	verified.ServerName = valueAt(t, file, "datasources", "jsonData", "serverName")
+	p.client = &http.Client{Transport: &http.Transport{TLSClientConfig: verified, DisableKeepAlives: true}}
 	month := fmt.Sprintf("start=%d&end=%d&", now.Add(-30*24*time.Hour).Unix(), now.Add(-19*24*time.Hour).Unix())
 	for request, want := range map[string]string{
 		"POST query?query=1%2B1&time=4": `"2"`, "GET status/buildinfo": "version", "GET rules": "groups", "GET metadata": "success",
