@@ -31,6 +31,18 @@ type graph struct {
 	complete       bool
 }
 
+// describeDifference shows two responses around the first byte in which their data differ.
+func describeDifference(a, b graph) string {
+	same := 0
+	for same < min(len(a.data), len(b.data)) && a.data[same] == b.data[same] {
+		same++
+	}
+	describe := func(g graph) string {
+		return fmt.Sprintf("complete: %v, warnings: %.1000s, data: %.600s", g.complete, g.warnings, g.data[max(same-100, 0):])
+	}
+	return describe(a) + "\n" + describe(b)
+}
+
 // refreshGraph fails the test if a node's result cache changes a response, or if a complete response differs from the
 // ledger.
 func (t *tenant) refreshGraph(n *node) {
@@ -50,7 +62,7 @@ func (t *tenant) refreshGraph(n *node) {
 			return
 		}
 		if previous == [2]graph{cached, uncached} {
-			t.cluster.fail("a cached graph from %s differs from the uncached graph of %s:\n%+v\n%+v", n, t.name, cached, uncached)
+			t.cluster.fail("a cached graph from %s differs from the uncached graph of %s:\n%s", n, t.name, describeDifference(cached, uncached))
 		}
 		previous = [2]graph{cached, uncached}
 	}
@@ -73,7 +85,7 @@ func (t *tenant) refreshTotals(n *node) {
 			return
 		}
 		if previous == [2]graph{cached, plain} {
-			t.cluster.fail("a result from the summaries of %s differs from the engine's result for %s:\n%+v\n%+v", n, t.name, cached, plain)
+			t.cluster.fail("a result from the summaries of %s differs from the engine's result for %s:\n%s", n, t.name, describeDifference(cached, plain))
 		}
 		previous = [2]graph{cached, plain}
 	}
