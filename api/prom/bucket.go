@@ -3,9 +3,7 @@ package prom
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -35,9 +33,9 @@ type bucketReads struct {
 	mu       sync.Mutex
 	failures history.Failures // the query's later reads do not wait for these gateways again
 	logged   bool
-	warned   map[cause.Code]string
-	informed map[string]string // messages, by kind
-	until    int64             // latest time that was read from the bucket, if used is true
+	warned   map[cause.Code]bucketNote
+	informed map[string]bucketNote // messages, by kind
+	until    int64                 // latest time that was read from the bucket, if used is true
 	used     bool
 	written  map[[2]string]func() []string // sorted values by tenant and label; see valuesOnMembers
 	unread   atomic.Bool                   // see cause.BucketUnread
@@ -71,18 +69,6 @@ func (b *bucketReads) noteRead(until int64) {
 	}
 }
 
-// note adds warnings and info messages to the response, which has one of each kind.
-func (b *bucketReads) note(warnings map[cause.Code]string, infos map[string]string) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.warned == nil {
-		b.warned = map[cause.Code]string{}
-		b.informed = map[string]string{}
-	}
-	maps.Copy(b.warned, warnings)
-	maps.Copy(b.informed, infos)
-}
-
 // readsBucket reports whether the query may read the bucket.
 func (q *query) readsBucket() bool {
 	return q.api.cfg.History.IsEnabled(q.state) && !q.scope.membersOnly
@@ -93,7 +79,7 @@ func (q *query) bucketSelection(ctx context.Context, t *clusterpb.Tenant, tracke
 	if !q.readsBucket() {
 		q.warnWithoutBucket(t, tracked.period)
 		if !q.scope.membersOnly && q.api.cfg.History.HasImports(t, tracked.period) {
-			q.bucket.note(nil, map[string]string{"imports": "imported samples of this time range were not read from the bucket: they need " + history.EnableAdvice})
+			q.bucket.note(tracked.period, nil, map[string]string{"imports": "imported samples of this time range were not read from the bucket: they need " + history.EnableAdvice})
 			q.bucket.unread.Store(true)
 		}
 		expired := q.state.ExpiredBefore(t, q.api.cfg.Now().UnixMilli())
@@ -123,13 +109,13 @@ func (q *query) warnWithoutBucket(t *clusterpb.Tenant, period ring.Period) {
 	}
 	if history.MayNeedBucket(q.state, t, period, cfg.Now().UnixMilli()) && cfg.ClusterHasBucket() {
 		text := "samples may be missing: " + cfg.Self + " cannot read the cluster's bucket; start it with --objstore.config-file"
-		q.bucket.note(map[cause.Code]string{cause.UnknownBlocks: text}, nil)
+		q.bucket.note(period, map[cause.Code]string{cause.UnknownBlocks: text}, nil)
 	}
 }
 
 // recordBucket records the outcome of a plan for the completeness check.
 func (q *query) recordBucket(tracked *tenantRead, plan *history.Plan, err error) {
-	q.bucket.note(plan.Warnings, plan.Infos)
+	q.bucket.note(tracked.period, plan.Warnings, plan.Infos)
 	tracked.mu.Lock()
 	defer tracked.mu.Unlock()
 	tracked.bucket = newBucketRead(plan, err)
@@ -317,29 +303,4 @@ func (i *tenantRead) checkOnMembers(v *completeness, view coverage.View, t *clus
 			v.uploadsUnread = v.uploadsUnread || len(view.Faults(source)) > 0
 		}
 	}
-}
-
-// warnings returns the warnings about the bucket, in a fixed order.
-func (b *bucketReads) warnings() (all warningList) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for code, text := range b.warned {
-		all.add(code, text)
-	}
-	slices.SortFunc(all, func(a, b warning) int { return strings.Compare(a.text, b.text) })
-	return all
-}
-
-// infos returns the info messages that state which times were read from the bucket.
-func (b *bucketReads) infos(throughGateway bool) (texts []string) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.used {
-		text := "samples up to " + timeText(b.until) + " were also read from the bucket"
-		if throughGateway {
-			text += ", through a Store Gateway"
-		}
-		texts = append(texts, text)
-	}
-	return append(texts, slices.Sorted(maps.Values(b.informed))...)
 }

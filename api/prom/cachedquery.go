@@ -136,7 +136,7 @@ func (q *query) countAsReads(reads []*tenantRead) {
 	q.mu.Unlock()
 	for _, read := range reads {
 		if b := read.bucket; b != nil && b.hasBlocks {
-			q.bucket.note(nil, b.infos)
+			q.bucket.note(read.period, nil, b.infos)
 			q.bucket.noteRead(b.until)
 		}
 	}

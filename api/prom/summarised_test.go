@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
@@ -23,6 +24,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
+	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -280,6 +282,25 @@ func TestCachedSummariesFollowTheBucket(t *testing.T) {
 		k.mark(other)
 		k.list()
 		m.requireSegments(expr, all-3, all)
+	})
+}
+
+func TestAWarningNamesTheMissingBlockOfTheLongestRange(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		k := newTestBucket(t)
+		older := catalogue.Block{ID: ulid.ULID{1}, Tenant: "a", MinTime: ms(40 * oneDay), MaxTime: ms(39 * oneDay)}
+		newer := catalogue.Block{ID: ulid.ULID{2}, Tenant: "a", MinTime: ms(20 * oneDay), MaxTime: ms(19 * oneDay)}
+		header := k.inventory.Header
+		header.Losses = map[string][]catalogue.Loss{"a": {{Block: older}, {Block: newer}}}
+		require.NoError(t, k.Publish(t.Context(), catalogue.New(header, nil)))
+		b := k.readers(3, k.Bucket, 1<<30, cacheAllSummaries)
+		b.writeResetting(b.AddTenant("a"), labels.FromStrings("__name__", "m"), time.Minute)
+		m := b.members[0]
+		m.query("a", "count_over_time(m[60d])") // This selector now fetches stamps first, which changes the order of the reads.
+		for _, expr := range []string{"count_over_time(m[60d]) or increase(m[30d])", "increase(m[30d]) or count_over_time(m[60d])"} {
+			got, _ := m.summarised(m.api.Tenant("a"), "query", instant(expr))
+			require.Contains(t, fmt.Sprint(got.Warnings), older.ID.String(), expr)
+		}
 	})
 }
 

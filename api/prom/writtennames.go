@@ -39,7 +39,7 @@ func (q *query) wroteAs(ctx context.Context, t *clusterpb.Tenant, original, name
 		return isPrefixed
 	}
 	if !isPrefixed {
-		q.bucket.note(nil, map[string]string{"renamed": "older blocks do not record whether the label " + original + " was written with the prefix exported_, so older series may have the wrong label name"})
+		q.bucket.note(coverage.Always, nil, map[string]string{"renamed": "older blocks do not record whether the label " + original + " was written with the prefix exported_, so older series may have the wrong label name"})
 		return len(prefixed) > 0 && len(plain) == 0
 	}
 	has := func(ls labels.Labels, without string) bool {
@@ -55,7 +55,7 @@ func (q *query) wroteAs(ctx context.Context, t *clusterpb.Tenant, original, name
 	}
 	// The warning omits the value, because the series may not match the request's filter.
 	text := fmt.Sprintf("samples may be missing or count twice: tenant %s writes both %s and %s with the same value, and the bucket returns both as %[3]s", t.GetId(), original, name)
-	q.bucket.note(map[cause.Code]string{cause.AmbiguousLabel: text}, nil)
+	q.bucket.note(coverage.Always, map[cause.Code]string{cause.AmbiguousLabel: text}, nil)
 	return true
 }
 
