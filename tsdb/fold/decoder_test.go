@@ -104,6 +104,7 @@ func FuzzDecodeXOR(f *testing.F) {
 		f.Add(data)
 		f.Add(data[:len(data)/2])
 	}
+	f.Add([]byte("\x00\a0000000000\xd9\xde0000000\x0000")) // 12 leading zeros and a width of 59
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if len(data) < 2 || xorSamples(data) == 0 {
 			return

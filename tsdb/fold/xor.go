@@ -59,6 +59,9 @@ func decodeXOR(out []promql.FPoint, b []byte) bool {
 			if w >= 0b11<<62 { // 11: five bits for the leading zeros, and six for the width
 				width = uint(w>>51-1)%64 + 1
 				shift = 64 - uint(w>>57)%32 - width
+				if shift >= 64 { // the leading zeros and the width exceed 64 bits
+					return false
+				}
 				at += 11
 			}
 			v ^= wordAt(b, at) >> ((64 - width) % 64) << (shift % 64)
