@@ -111,6 +111,10 @@ func (b *bed) reachedRoutes(reached map[string]bool) {
 	}
 }
 
+// connectionRefusal matches the errors of a gRPC client that the access checks stop. If the server closes the
+// connection, the error depends on whether the client was reading or writing at that moment.
+var connectionRefusal = regexp.MustCompile(`trusted_networks|connection error|tls:|EOF|broken pipe|connection reset`)
+
 // reachedMethods calls every method of a gRPC server without a client certificate, with and without TLS.
 func (b *bed) reachedMethods(reached map[string]bool, port, address string, s *grpc.Server) {
 	require.NotEmpty(b.t, s.GetServiceInfo())
@@ -122,7 +126,7 @@ func (b *bed) reachedMethods(reached map[string]bool, port, address string, s *g
 				ctx, cancel := context.WithTimeout(b.t.Context(), time.Second)
 				err := conn.Invoke(ctx, name, &emptypb.Empty{}, &emptypb.Empty{})
 				cancel()
-				refused := status.Code(err) == codes.Unavailable && regexp.MustCompile("trusted_networks|connection error|tls:|EOF").MatchString(err.Error())
+				refused := status.Code(err) == codes.Unavailable && connectionRefusal.MatchString(err.Error())
 				if !refused {
 					reached[port+" "+name] = true
 				}
