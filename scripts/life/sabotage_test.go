@@ -98,7 +98,8 @@ func TestSabotageIsCaught(t *testing.T) {
 		},
 		"the journal is not synced": {
 			"tsdb/journal/file.go", "if fsync != nil {\n\t\treturn fsync(f.path)", "if fsync != nil {\n\t\treturn nil",
-			"power,power,power", "FAILED: .* acknowledged samples of (long|paired|brief) are missing",
+			"power,power,power",
+			`FAILED: .* (acknowledged samples of (long|paired|brief) are missing|of (long|paired|brief) lacks \d+ acknowledged samples)`,
 		},
 		"the shipper sees no blocks": {
 			"ship/shipper.go", "sources := s.cfg.Sources()", "sources := s.cfg.Sources()[:0]",
