@@ -2,10 +2,12 @@ package large
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
@@ -114,7 +116,7 @@ func (r *run) eraseBucket(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if err := r.removeMarkedBlocks(ctx); err != nil {
+		if err := r.removeMarkedBlocks(ctx, r.repeatErasedImport); err != nil {
 			return err
 		}
 	}
@@ -130,14 +132,26 @@ func (r *run) eraseBucket(ctx context.Context) error {
 	return r.checkDeletionState(ctx, "erased")
 }
 
-// removeMarkedBlocks deletes blocks from the bucket without the nodes' delay of 48 hours. The nodes
-// first list the bucket, so that their queries no longer need these blocks.
-func (r *run) removeMarkedBlocks(ctx context.Context) error {
+// repeatErasedImport checks that a repeated import of the history fails, and names the deletion of its samples.
+func (r *run) repeatErasedImport(ctx context.Context) error {
+	err := r.repeatImport(ctx)
+	if err == nil {
+		return errors.New("a repeated import succeeds, although its samples are deleted")
+	}
+	if !strings.Contains(err.Error(), "are hidden or erased by deletion") {
+		return err
+	}
+	return nil
+}
+
+// removeMarkedBlocks deletes blocks from the bucket without the nodes' delay of 48 hours. The callback first
+// makes the nodes list the bucket, so that their queries no longer need these blocks.
+func (r *run) removeMarkedBlocks(ctx context.Context, relist func(context.Context) error) error {
 	marks, err := filepath.Glob(filepath.Join(r.bucketDir(), "*", deletionMark))
 	if err != nil {
 		return err
 	}
-	if err := r.importHistory(ctx, 0); err != nil {
+	if err := relist(ctx); err != nil {
 		return err
 	}
 	for _, mark := range marks {

@@ -92,8 +92,10 @@ func (r *run) writeBlock(ctx context.Context, dir string, scrapes []load.Sent) (
 	return w.Finish(ctx)
 }
 
-// importHistory checks that an import adds the given number of blocks. Even without new blocks, all
-// nodes then have a new listing of the bucket.
+// repeatImport imports the history again. Even without new blocks, all nodes then have a new listing of the bucket.
+func (r *run) repeatImport(ctx context.Context) error { return r.importHistory(ctx, 0) }
+
+// importHistory checks that an import adds the given number of blocks.
 func (r *run) importHistory(ctx context.Context, want int) error {
 	var out struct {
 		Imported int `json:"imported_blocks"`
@@ -147,7 +149,7 @@ func (r *run) awaitBucketCompaction(ctx context.Context) error {
 	if err := r.setDeletionDelay(ctx, "24h"); err != nil { // a later step undoes a deletion
 		return err
 	}
-	return r.removeMarkedBlocks(ctx)
+	return r.removeMarkedBlocks(ctx, r.repeatImport)
 }
 
 // readCompactedHistory also checks the writes since the import, during which no fault was injected.
