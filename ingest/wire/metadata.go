@@ -40,6 +40,10 @@ func (m Metadata) TypeName() string {
 	return metricTypes[0]
 }
 
+func (m Metadata) isEmpty() bool {
+	return len(m.Help)+len(m.Unit) == 0 && m.Type == 0
+}
+
 const (
 	// maxHelp and maxUnit are generous limits, in bytes, for the help text and unit of a metric
 	// family.
@@ -93,8 +97,8 @@ func (w *walker) describe(m Metadata, from splitmeta.Sender) error {
 		m.Tenant = bytesOf(w.lim.SplitValue)
 	}
 	switch {
-	case len(m.Help)+len(m.Unit) == 0 && m.Type == 0:
-		return nil // the metadata is empty
+	case m.isEmpty():
+		return nil
 	case !isFamilyName(m.Family), len(m.Family) > w.lim.ValueLength, len(m.Help) > maxHelp, len(m.Unit) > maxUnit,
 		len(m.Tenant) > maxTenant, int(m.Type) >= len(metricTypes), !utf8.Valid(m.Help), !utf8.Valid(m.Unit):
 		b.RefusedMetadata++
@@ -183,7 +187,8 @@ func (w *walker) describeOnce(meta []byte) bool {
 		return true
 	}
 	before := b.Metadata
-	if w.describeV2(fields{b: meta}, w.name, w.tenant) != nil {
+	var m Metadata
+	if w.readMetadataV2(fields{b: meta}, &m) != nil || w.describeV2(m, w.name, w.tenant) != nil {
 		return false
 	}
 	w.meta = nil
@@ -194,9 +199,8 @@ func (w *walker) describeOnce(meta []byte) bool {
 	return true
 }
 
-// describeV2 decodes a remote write 2.0 Metadata message for a series with the given metric name and tenant.
-func (w *walker) describeV2(f fields, name, tenant []byte) error {
-	var m Metadata
+// readMetadataV2 decodes a remote write 2.0 Metadata message into m. Fields that the message lacks keep their values.
+func (w *walker) readMetadataV2(f fields, m *Metadata) error {
 	for f.next() {
 		switch {
 		case f.number == 1 && f.expect(wireVarint):
@@ -207,25 +211,26 @@ func (w *walker) describeV2(f fields, name, tenant []byte) error {
 			w.symbol(&f, &m.Unit)
 		}
 	}
-	if f.err != nil {
-		return f.err
-	}
+	return f.err
+}
+
+// describeV2 adds the remote write 2.0 metadata of a series with the given metric name and tenant.
+func (w *walker) describeV2(m Metadata, name, tenant []byte) error {
 	m.Family = familyOf(name, m.Type)
 	m.Tenant = tenant
 	return w.describe(m, splitmeta.Sender{})
 }
 
-// slowMetadata decodes the remote write 2.0 metadata of the current series in the slow path. It
-// does so even if the series has no name, because a malformed message must always fail the request.
-func (w *walker) slowMetadata(meta []byte, end int) error {
-	if len(meta) == 0 {
+// slowMetadata adds the remote write 2.0 metadata of the current series in the slow path.
+func (w *walker) slowMetadata(m Metadata) error {
+	if m.isEmpty() {
 		return nil
 	}
 	var tenant []byte
 	if w.lim.SplitLabel != "" {
 		tenant = w.slowValue(w.lim.SplitLabel)
 	}
-	return w.describeV2(fields{b: meta, end: end}, w.slowValue(nameLabel), tenant)
+	return w.describeV2(m, w.slowValue(nameLabel), tenant)
 }
 
 // slowValue returns the value of a label of the current series in the slow path, or nil.

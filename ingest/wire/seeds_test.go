@@ -56,6 +56,8 @@ func rareRequestsV2() [][]byte {
 		bytesField(5, name, bytesField(3, varintField(14, longEnum))),         // a histogram with an overlong reset hint
 		bytesField(5, name, sample, bytesField(5, kind), bytesField(5, help)), // metadata split across two fields
 		bytesField(5, job, sample, bytesField(5, kind, help)),                 // metadata of a series without a name
+		// truncated metadata that the next field would complete
+		bytesField(5, name, sample, bytesField(5, help[:1]), bytesField(5, help[1:])),
 	}
 	for i, series := range requests {
 		requests[i] = slices.Concat(symbols, series)

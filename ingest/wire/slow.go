@@ -13,7 +13,7 @@ func (w *walker) slow(ts []byte, end int) error {
 	b, v2, f := w.b, w.symbols != nil, fields{b: ts, end: end}
 	b.clearSeries()
 	refs := labelRefs{b: b}
-	var meta []byte
+	var meta Metadata
 	for f.next() {
 		number := f.number
 		if v2 && (number == 3 || number == 4) {
@@ -33,10 +33,8 @@ func (w *walker) slow(ts []byte, end int) error {
 			err = w.slowExemplar(f.sub())
 		case number == 4:
 			err = w.slowHistogram(f.sub())
-		case len(meta) == 0:
-			meta = f.bytes
 		default: // a message field that occurs several times is merged, as protobuf requires
-			meta = append(meta, f.bytes...) // does not overwrite the request body, because f.bytes has no spare capacity
+			err = w.readMetadataV2(f.sub(), &meta)
 		}
 		if err != nil {
 			return err
@@ -56,7 +54,7 @@ func (w *walker) slow(ts []byte, end int) error {
 	} else {
 		w.checkSeries()
 	}
-	return w.slowMetadata(meta, f.end)
+	return w.slowMetadata(meta)
 }
 
 // maxLabels is the maximum number of labels read per series, regardless of the tenant's limits. A
