@@ -64,7 +64,7 @@ func (e *engine) appendSorted(ctx context.Context, sorted []deferredSample, reje
 }
 
 // roundSize is the maximum number of samples that appendRound appends. The commit time of the TSDB
-// (v0.317.0) is quadratic in the number of series that receive their first out-of-order sample.
+// (v0.317.1) is quadratic in the number of series that receive their first out-of-order sample.
 const roundSize = 256
 
 // appendRound appends one batch: the first sample of each group of duplicates. It returns the

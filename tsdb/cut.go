@@ -300,7 +300,7 @@ func (e *engine) blocksWritten(all []*promtsdb.Block) map[ulid.ULID]struct{} {
 // cutOutOfOrder writes the out-of-order head to blocks. These blocks overlap the in-order blocks
 // and carry a hint that identifies them to the TSDB. The caller holds the cutting mutex.
 //
-// No out-of-order sample is appended until the blocks are complete. The TSDB (v0.317.0) first
+// No out-of-order sample is appended until the blocks are complete. The TSDB (v0.317.1) first
 // m-maps all out-of-order chunks. The next sample of such a series starts a new chunk and writes a
 // marker to the write-behind log (WBL) stating that the earlier samples are m-mapped. If the
 // process is then killed before the blocks are written, the next replay skips these samples because

@@ -198,7 +198,7 @@ func (e *engine) openDB(windowed bool) error {
 
 // restoreMinValidTime restores the WAL's truncation time in an empty head. Otherwise the first sample would
 // set the head's minimum time, however old the sample is, and after the next compaction the TSDB
-// (v0.317.0) would accept in-order samples that the next replay ignores. A block compacted from the
+// (v0.317.1) would accept in-order samples that the next replay ignores. A block compacted from the
 // head prevents that, but the block may be damaged, or the head may have had nothing to write.
 func (e *engine) restoreMinValidTime() error {
 	head := e.db.Head()

@@ -76,7 +76,7 @@ func (d *DB) EvictMoved(ctx context.Context, key Key, threshold int, moved func(
 //  5. Logging their tombstones: series without a tombstone return to the head. They are
 //     written to a second block later, which is harmless.
 //
-// The TSDB (v0.317.0) drops a series only if it has received no sample since step 3 started and has
+// The TSDB (v0.317.1) drops a series only if it has received no sample since step 3 started and has
 // no out-of-order samples. It does not create a dropped series again until the tombstone is logged.
 func (e *engine) evictMoved(ctx context.Context, threshold int, moved func(hash uint64) bool) (Evicted, error) {
 	// Check the number of head series first, because searching for moved series has to read all of
@@ -186,7 +186,7 @@ const (
 )
 
 // compactSelected makes the TSDB write the selected series to blocks and drop them. Between these
-// steps, the TSDB (v0.317.0) waits until no head query is open. It polls twice per second and does
+// steps, the TSDB (v0.317.1) waits until no head query is open. It polls twice per second and does
 // not block new queries, so with busy dashboards it would wait forever and prevent all head
 // compactions. New queries are therefore paused, initially for one second, and then admitted for an
 // equally long time. TestAnEvictionEndsWhileQueriesRun covers this.

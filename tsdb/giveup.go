@@ -20,7 +20,7 @@ import (
 var ErrGivenUp = errors.New("the tenant is being reopened after a failed write")
 
 // recoverWrite runs f, in which the TSDB may write chunks, and converts a panic caused by a failed
-// write into an error. The TSDB (v0.317.0) panics because it already counts the chunk as written.
+// write into an error. The TSDB (v0.317.1) panics because it already counts the chunk as written.
 // checkDisk detects most causes in advance, but a disk can fail after the check.
 //
 // After such a panic, the engine may hold its locks forever and its chunk file is incomplete. The

@@ -17,7 +17,7 @@ import (
 // doubles the time to open the tenant. closed is true if the previous engine was closed cleanly,
 // and logged is true if the WBL has samples.
 //
-// The TSDB (v0.317.0) identifies a chunk by file number and offset. It can misread the files in
+// The TSDB (v0.317.1) identifies a chunk by file number and offset. It can misread the files in
 // three ways:
 //
 //   - A marker in the WBL names the chunk that holds the preceding samples. A crash loses chunks

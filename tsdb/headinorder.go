@@ -15,7 +15,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb/dedup"
 )
 
-// The TSDB (v0.317.0) looks up a series again for each chunk that it returns, and allocates three objects for it. That costs
+// The TSDB (v0.317.1) looks up a series again for each chunk that it returns, and allocates three objects for it. That costs
 // more than a fold of the samples. This file reads through private fields, whose types TestPrometheusHeadSeries checks.
 
 //go:linkname headSeriesByRef github.com/prometheus/prometheus/tsdb.(*stripeSeries).getByID

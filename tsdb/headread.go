@@ -81,7 +81,7 @@ func (r *headReader) open(mint, maxt int64) (all bool) {
 
 // chunk returns a single chunk, or an iterable over several overlapping chunks. If an open head
 // chunk is copied, maxt is its last timestamp. If all out-of-order chunks of the series have been
-// dropped, the TSDB (v0.317.0) panics with no lock held, and chunk converts the panic to
+// dropped, the TSDB (v0.317.1) panics with no lock held, and chunk converts the panic to
 // ErrNotFound.
 func (r *headReader) chunk(m chunks.Meta, copied bool) (c chunkenc.Chunk, several chunkenc.Iterable, maxt int64, err error) {
 	defer func() {

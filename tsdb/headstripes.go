@@ -62,7 +62,7 @@ func (t *tenant) growIndex(e *engine) {
 	e.cfg.Log.Debug("series index resized", "tenant", e.key.Tenant, "stripes", want, "took", time.Since(began))
 }
 
-// restripe replaces the series index of an unused head with a copy that has n stripes. The TSDB (v0.317.0) has
+// restripe replaces the series index of an unused head with a copy that has n stripes. The TSDB (v0.317.1) has
 // no function for this, and reopening it would stop the tenant's writes while the WAL is replayed. If its
 // private fields have changed, the head stays as it is. TestPrometheusSeriesIndex lists these fields.
 func restripe(head *promtsdb.Head, n int) (err error) {

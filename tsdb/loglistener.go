@@ -8,7 +8,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb/torn"
 )
 
-// The TSDB (v0.317.0) reports these events only as log messages. TestRepairedLogDeclaresGap and
+// The TSDB (v0.317.1) reports these events only as log messages. TestRepairedLogDeclaresGap and
 // TestFailedLogWriteFailsAppends verify the texts against the TSDB.
 const (
 	msgRepairWAL = "Encountered WAL read error, attempting repair"

@@ -184,7 +184,7 @@ func (e *engine) checkpointEnd(compactedInOrder bool) int64 {
 }
 
 // checkpointAll compacts the head up to the given time, and replaces all current WAL segments with a checkpoint,
-// which omits removed series. The TSDB (v0.317.0) covers two thirds of the segments per compaction, so it
+// which omits removed series. The TSDB (v0.317.1) covers two thirds of the segments per compaction, so it
 // continues one millisecond at a time. The caller holds the cutting mutex.
 func (e *engine) checkpointAll(ctx context.Context, end int64) error {
 	const maxRounds = 12

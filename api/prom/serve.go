@@ -196,7 +196,7 @@ func checkMethod(w http.ResponseWriter, r *http.Request, e endpoint) bool {
 }
 
 // prometheusVersion returns the Prometheus release that provides the query engine. For example,
-// module version v0.317.0 is release 3.17.0.
+// module version v0.317.1 is release 3.17.1.
 var prometheusVersion = sync.OnceValue(func() string {
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, m := range info.Deps {

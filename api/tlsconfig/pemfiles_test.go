@@ -16,7 +16,9 @@ import (
 	"github.com/muster-metrics/muster/cluster/pki"
 )
 
-func TestEveryPEMFileIsReadCompletelyOrRefused(t *testing.T) {
+// newCertificate returns a new CA, and a node's certificate and key as PEM.
+func newCertificate(t *testing.T) (*pki.CA, []byte, []byte) {
+	t.Helper()
 	ca, err := pki.NewCA("own", time.Now())
 	require.NoError(t, err)
 	key, err := pki.NewKey()
@@ -29,6 +31,11 @@ func TestEveryPEMFileIsReadCompletelyOrRefused(t *testing.T) {
 	require.NoError(t, err)
 	keyText, err := key.PEM()
 	require.NoError(t, err)
+	return ca, chain, keyText
+}
+
+func TestEveryPEMFileIsReadCompletelyOrRefused(t *testing.T) {
+	ca, chain, keyText := newCertificate(t)
 	text := func(der []byte) []byte { return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}) }
 	leaf, _ := pem.Decode(chain)
 	first, second, mark := text(leaf.Bytes), ca.Bundle().Roots(), []byte("\xef\xbb\xbf")

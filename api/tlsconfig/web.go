@@ -68,18 +68,8 @@ func parseWeb(file string, text []byte) (*Web, error) {
 		return nil, err
 	}
 	out := &Web{headers: conf.HTTPConfig.Header}
-	if out.tls, err = web.ConfigToTLSConfig(&conf.TLSConfig); err != nil {
+	if out.tls, err = serverTLS(conf.TLSConfig); err != nil {
 		return nil, err
-	}
-	if checkNames := out.tls.VerifyPeerCertificate; checkNames != nil {
-		// The exporter-toolkit's client_allowed_sans check panics without a certificate.
-		// client_auth_type has already decided whether the client needs a certificate.
-		out.tls.VerifyPeerCertificate = func(certs [][]byte, chains [][]*x509.Certificate) error { //nolint:gosec // session resumption is disabled when client certificates are used
-			if len(certs) == 0 {
-				return nil
-			}
-			return checkNames(certs, chains)
-		}
 	}
 	out.tls.SessionTicketsDisabled = out.tls.ClientAuth != tls.NoClientCert // a resumed session would skip verification against a changed CA or SAN list
 	out.tls.NextProtos = http1
@@ -90,6 +80,27 @@ func parseWeb(file string, text []byte) (*Web, error) {
 		out.limiter = rate.NewLimiter(rate.Every(l.Interval), l.Burst)
 	}
 	out.ignored = ignoredWebFields(&conf, text)
+	return out, nil
+}
+
+// serverTLS converts tls_server_config. Unlike the exporter-toolkit, it allows client_allowed_sans with optional
+// certificates, because a sender without one can present a token.
+func serverTLS(conf web.TLSConfig) (*tls.Config, error) {
+	withoutNames := conf
+	withoutNames.ClientAllowedSans = nil
+	out, err := web.ConfigToTLSConfig(&withoutNames)
+	if err != nil || conf.ClientAllowedSans == nil {
+		return out, err
+	}
+	if out.ClientAuth == tls.NoClientCert {
+		return nil, errors.New("client_allowed_sans needs a client_auth_type that asks for a certificate")
+	}
+	out.VerifyPeerCertificate = func(certs [][]byte, chains [][]*x509.Certificate) error { //nolint:gosec // parseWeb disables session resumption
+		if len(certs) == 0 { // client_auth_type has already decided whether the client needs a certificate
+			return nil
+		}
+		return conf.VerifyPeerCertificate(certs, chains)
+	}
 	return out, nil
 }
 

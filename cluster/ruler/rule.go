@@ -164,7 +164,7 @@ func (e *evaluation) run(ctx context.Context, replay bool) (samples promql.Vecto
 	return samples, err
 }
 
-// isLimitError reports whether Rule.Eval failed because of the group's limit. Prometheus v0.317.0 has no type for this error.
+// isLimitError reports whether Rule.Eval failed because of the group's limit. Prometheus v0.317.1 has no type for this error.
 func isLimitError(err error) bool {
 	return err != nil && strings.HasPrefix(err.Error(), "exceeded limit")
 }

@@ -214,6 +214,7 @@ func TestInvalidHistogramsLeaveTheOthers(t *testing.T) {
 		"bounds":  {bad(func(h *prompb.Histogram) { h.CustomValues = []float64{1} }), "must not have custom bounds"},
 		"buckets": {bad(func(h *prompb.Histogram) { h.PositiveDeltas = many }), "more than 16384 buckets"},
 		"deltas":  {bad(func(h *prompb.Histogram) { h.NegativeDeltas = []int64{-1} }), "spans need"},
+		"NaN":     {bad(func(h *prompb.Histogram) { h.ZeroThreshold = math.NaN() }), "zero threshold must not be NaN"},
 	} {
 		ts := prompb.TimeSeries{Labels: []prompb.Label{{Name: "__name__", Value: "h"}}, Histograms: []prompb.Histogram{good, c.h, good, c.h}}
 		var b Batch
