@@ -4,9 +4,13 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
+	promtsdb "github.com/prometheus/prometheus/tsdb"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
 // Sample is a float, or a histogram if H or FH is set. T is in Unix milliseconds.
@@ -42,6 +46,27 @@ func (n *Node) Write(key tsdb.Key, series ...Series) {
 	for i, outcome := range n.Append(key, series...) {
 		require.Equal(n.t, tsdb.Stored, outcome, "sample %d on %s", i, n.Name)
 	}
+}
+
+// WriteBlock stores a series of integer histograms as a block, each in its own chunk. Unlike Write, it accepts
+// histograms that only earlier releases accepted.
+func (n *Node) WriteBlock(key tsdb.Key, s Series) {
+	n.t.Helper()
+	var metas []chunks.Meta
+	for _, one := range s.Samples {
+		c := chunkenc.NewHistogramChunk()
+		app, _ := c.Appender() // an empty chunk has no errors
+		_, _, _, err := app.AppendHistogram(nil, 0, one.T, one.H.Copy(), true)
+		require.NoError(n.t, err)
+		metas = append(metas, chunks.Meta{MinTime: one.T, MaxTime: one.T, Chunk: c})
+	}
+	require.NoError(n.t, n.DB.AddBlock(key, func(dir string) (promtsdb.BlockMeta, error) {
+		w, err := blockdir.NewWriter(dir, 1<<20)
+		require.NoError(n.t, err)
+		defer w.Close()
+		require.NoError(n.t, w.Add(s.Labels, metas))
+		return w.Finish(n.t.Context())
+	}))
 }
 
 // share presents test series to the TSDB as a share of a write request. It implements

@@ -68,6 +68,9 @@ func (n *Node) Restart() {
 // Write stores samples.
 func (n *Node) Write(series ...apitest.Series) { n.store.Write(n.key, series...) }
 
+// WriteBlock stores histograms without validating them.
+func (n *Node) WriteBlock(s apitest.Series) { n.store.WriteBlock(n.key, s) }
+
 // Delete makes a pending deletion of the series with a label, and returns a function that undoes it.
 func (n *Node) Delete(name, value string, mint, maxt int64) (undo func()) {
 	selector := &clusterpb.SeriesSelector{Matchers: []*clusterpb.SeriesMatcher{{Name: name, Value: value}}}
