@@ -48,3 +48,15 @@ func TestAStoredNaNZeroThresholdSurvivesReplayEvictionAndCompaction(t *testing.T
 	}
 	require.True(t, math.IsNaN(heldReadings(t, b.db, "m")[start.UnixMilli()+1500].h.ZeroThreshold))
 }
+
+// The appender refuses it, although release 0.5.0 has acknowledged and logged it.
+func TestASkippedHistogramWithTheZeroThresholdNaNIsRestored(t *testing.T) {
+	b := newEvictionBed(t)
+	b.dropped.Store(new(func() { b.write(2000) }))
+	b.evictUnguarded()
+	b.writeNaNThreshold(3000)
+	b.write(4001)
+	b.requireTimes()
+	b.restart(true)
+	b.requireTimes()
+}
