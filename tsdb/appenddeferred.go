@@ -3,6 +3,7 @@ package tsdb
 import (
 	"context"
 	"errors"
+	"math"
 	"strings"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -15,6 +16,12 @@ import (
 func (s *deferredSample) appendAgain(app storage.AppenderV2, opts storage.AOptions) error {
 	if s.start != 0 && !s.startIsNew { // reject it if out of order, because it must first be compared with the stored samples
 		opts.RejectOutOfOrder = true
+	}
+	if threshold := s.zeroThreshold(); s.logged && threshold != nil && math.IsNaN(*threshold) {
+		// Releases up to 0.9.0 stored this threshold. The TSDB (v0.317.1) refuses it in Append, but reads it again in Commit.
+		stored := *threshold
+		*threshold = 0
+		defer func() { *threshold = stored }()
 	}
 	if s.ref != 0 {
 		_, err := app.Append(s.ref, labels.EmptyLabels(), 0, s.t, s.v, s.h, s.fh, opts)

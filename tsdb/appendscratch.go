@@ -52,6 +52,7 @@ type deferredSample struct {
 	differs    bool // whether a different value is already stored for this timestamp
 	startIsNew bool // whether the series has no stored sample between its start timestamp and this sample
 	refused    bool // whether the latest attempt to append the sample failed because of its timestamp
+	logged     bool // whether the sample comes from the WAL, and was therefore acknowledged
 	// isNew is true if the series was not in the head, and replicated if another replica has stored the sample.
 	isNew, replicated bool
 }

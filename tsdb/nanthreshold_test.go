@@ -59,4 +59,5 @@ func TestASkippedHistogramWithTheZeroThresholdNaNIsRestored(t *testing.T) {
 	b.requireTimes()
 	b.restart(true)
 	b.requireTimes()
+	require.True(t, math.IsNaN(heldReadings(t, b.db, "m")[start.UnixMilli()+3000].h.ZeroThreshold))
 }

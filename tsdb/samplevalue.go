@@ -52,6 +52,18 @@ func (a sampleValue) stale() bool {
 	}
 }
 
+// zeroThreshold returns the field of a histogram, or nil for a float.
+func (a sampleValue) zeroThreshold() *float64 {
+	switch {
+	case a.h != nil:
+		return &a.h.ZeroThreshold
+	case a.fh != nil:
+		return &a.fh.ZeroThreshold
+	default:
+		return nil
+	}
+}
+
 // same reports whether two sample values are equivalent. It allows for the changes that
 // the TSDB makes: a stale marker takes the type of the preceding sample, and a histogram gains
 // empty buckets to match the other histograms in its chunk.

@@ -36,7 +36,9 @@ func (e *engine) restoreSkipped(ctx context.Context) error {
 		if filter.discards(raw, s.T) {
 			return nil
 		}
-		r.batch = append(r.batch, deferredSample{labels: string(raw), hash: s.Labels.Hash(), i: len(r.batch), t: s.T, sampleValue: sampleValue{s.V, s.H, s.FH}})
+		r.batch = append(r.batch, deferredSample{
+			labels: string(raw), hash: s.Labels.Hash(), i: len(r.batch), t: s.T, sampleValue: sampleValue{s.V, s.H, s.FH}, logged: true,
+		})
 		if len(r.batch) < restoreBatch {
 			return nil
 		}

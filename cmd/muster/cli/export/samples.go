@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 
 	"github.com/muster-metrics/muster/cmd/muster/cli/remote"
+	"github.com/muster-metrics/muster/tsdb/dedup"
 )
 
 // pairs iterates over the union of two sorted sets.
@@ -155,7 +156,7 @@ func (c *cursor) hasValueOf(other chunkenc.Iterator, kind chunkenc.ValueType) bo
 	if h == nil || otherH == nil {
 		return h == otherH && bits == otherBits
 	}
-	return h.Equals(otherH)
+	return dedup.EqualHistograms(h, otherH)
 }
 
 // overlay is the union of two sorted sets. Where both have a timestamp, the value of the first set wins.

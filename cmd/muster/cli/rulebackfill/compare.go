@@ -9,6 +9,8 @@ import (
 
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/promql"
+
+	"github.com/muster-metrics/muster/tsdb/dedup"
 )
 
 const (
@@ -143,7 +145,7 @@ func isRounding(difference, magnitude float64) bool {
 
 // sameHistogram ignores empty buckets, which a chunk adds to its samples.
 func sameHistogram(a, b *histogram.FloatHistogram) bool {
-	if a.Equals(b) {
+	if dedup.EqualHistograms(a, b) {
 		return true
 	}
 	difference, _, _, err := a.Copy().Sub(b)
