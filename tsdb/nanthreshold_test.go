@@ -49,7 +49,7 @@ func TestAStoredNaNZeroThresholdSurvivesReplayEvictionAndCompaction(t *testing.T
 	require.True(t, math.IsNaN(heldReadings(t, b.db, "m")[start.UnixMilli()+1500].h.ZeroThreshold))
 }
 
-// The appender refuses it, although release 0.5.0 has acknowledged and logged it.
+// The TSDB's appender refuses such a histogram, although release 0.5.0 has acknowledged and logged it.
 func TestASkippedHistogramWithTheZeroThresholdNaNIsRestored(t *testing.T) {
 	b := newEvictionBed(t)
 	b.dropped.Store(new(func() { b.write(2000) }))
