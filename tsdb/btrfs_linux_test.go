@@ -21,7 +21,7 @@ func mountBtrfs(t *testing.T) string {
 	require.NoError(t, os.Truncate(image, 4<<30))
 	for _, command := range [][]string{{"mkfs.btrfs", "-q", image}, {"mount", "-o", "loop", image, dir}} {
 		if out, err := exec.CommandContext(t.Context(), command[0], command[1:]...).CombinedOutput(); err != nil {
-			testkit.NotRun(t, fmt.Sprintf("it needs root and btrfs: %v: %s", err, out))
+			testkit.NotRun(t, fmt.Sprintf("root and btrfs: %v: %s", err, out))
 		}
 	}
 	t.Cleanup(func() { require.NoError(t, unix.Unmount(dir, unix.MNT_DETACH)) })
