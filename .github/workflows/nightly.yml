@@ -36,7 +36,7 @@ jobs:
     steps:
       - run: |
           apt-get update
-          apt-get install -y --no-install-recommends iproute2 nftables bzip2 ca-certificates curl git libatomic1 make
+          apt-get install -y --no-install-recommends btrfs-progs iproute2 nftables bzip2 ca-certificates curl git libatomic1 make
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v4
         with:
