@@ -77,15 +77,18 @@ test-race: ## run the fast tests of the concurrent packages with the race detect
 test-long: ## run all other tests (scripts/testlong.txt), for hours; ONLY=life,upgrade selects parts; MINUTES=30 runs the stalest parts that fit
 	@scripts/testlong.sh
 
-.PHONY: test-slowest
-test-slowest: build programs ## run the Go tests that are too slow for test-all, and the large numbers of random cases
-	@scripts/packages/machine.sh $(BUILD)/machine
+.PHONY: slowest-programs
+slowest-programs: programs
 	@scripts/programs.sh $(BUILD) victoria-metrics vmagent prometheus-node-exporter
+
+.PHONY: test-slowest
+test-slowest: build slowest-programs ## run the Go tests that are too slow for test-all, and the large numbers of random cases
+	@scripts/packages/machine.sh $(BUILD)/machine
 	TEST_LONG=1 scripts/marked.sh 'Slowest|Cases|Full' $(INTEGRATION)
 	TEST_LONG=1 $(INTEGRATION) ./ring
 
 .PHONY: test-race-all
-test-race-all: build programs ## run all tests of the concurrent packages with the race detector
+test-race-all: build slowest-programs ## run all tests of the concurrent packages with the race detector
 	TEST_LONG=1 GO=$(GO) scripts/testrace.sh all $(INTEGRATION)
 
 .PHONY: test-e2e
