@@ -120,11 +120,12 @@ bucket-model: ## check the reports of losses in random histories of a bucket; SE
 	$(GO) test -vet=off -c -o $(BUILD)/bucketmodel ./scripts/bucketmodel
 	$(if $(wildcard /dev/shm),TMPDIR=/dev/shm) GOMAXPROCS=1 GODEBUG=madvdontneed=0 $(BUILD)/bucketmodel -test.v -test.run RandomHistories -seeds $(or $(SEEDS),2000) -seed $(or $(SEED),1) -steps '$(STEPS)' $(if $(LOGS),-logs)
 
+# A simulation uses one core, and TestLife takes as long as the rest, so it gets its own process.
 .PHONY: long-race
 long-race: ## run the short simulations and the PromQL corpus with the race detector
 	@scripts/toolchain.sh
-	TEST_LONG=1 CGO_ENABLED=1 $(GO) test -count=1 -vet=off -race -timeout 60m ./scripts/life
-	TEST_LONG=1 CGO_ENABLED=1 $(GO) test -count=1 -vet=off -race -timeout 60m -run PromQLCorpus ./api/prom
+	printf '%s\n' '-run ^TestLife$$ ./scripts/life' '-skip ^TestLife$$ ./scripts/life' '-run PromQLCorpus ./api/prom' | \
+		TEST_LONG=1 CGO_ENABLED=1 xargs -L 1 -P 2 $(GO) test -count=1 -vet=off -race -timeout 3h
 
 .PHONY: mutations
 mutations: ## compile one deliberate bug at a time, and check that the simulations find it
