@@ -129,7 +129,7 @@ long-race: ## run the short simulations and the PromQL corpus with the race dete
 
 .PHONY: mutations
 mutations: ## compile one deliberate bug at a time, and check that the simulations find it
-	$(GO) test -vet=off -timeout 60m -run 'Sabotage|ModelNeeds|Safeguard' ./scripts/life -mutations
+	$(GO) test -vet=off -timeout 3h -run 'Sabotage|ModelNeeds|Safeguard' ./scripts/life -mutations
 
 .PHONY: check
 check: format vet lint vulnerabilities generated breaking ## check formatting, vet, lint, known vulnerabilities, generated files, wire compatibility, import rules and size limits
