@@ -156,6 +156,14 @@ func (b *browser) click(name string) {
 	b.do(clickOn(named(name)))
 }
 
+// confirm applies the change that a dialog previews. It waits until the dialog has closed, because
+// the preview already shows the new values.
+func (b *browser) confirm() {
+	b.t.Helper()
+	b.click("confirm")
+	b.until("the change is applied", func() bool { return b.texts("dialog") == "" })
+}
+
 func (b *browser) write(name, text string) {
 	b.t.Helper()
 	b.do(chromedp.SendKeys(named(name), text))

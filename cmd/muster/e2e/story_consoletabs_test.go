@@ -124,10 +124,7 @@ func TestPeopleChangeLimitsAndRepeatQueriesInTheConsole(t *testing.T) {
 	b.write("samples_per_second", "5000")
 	b.write("rules", "70")
 	b.click("next")
-	b.until("the change was tried", func() bool {
-		return evaluate[bool](b, `document.querySelector('[data-test=confirm]')?.disabled === false`)
-	})
-	b.click("confirm")
+	b.confirm()
 	b.sees("limits", "5,000")
 	require.Contains(t, n.cli(0, "tenant", "show", "team-a"), `"samples_per_second": 5000`)
 	require.Contains(t, n.cli(0, "tenant", "show", "team-a"), `"rules": 70`)

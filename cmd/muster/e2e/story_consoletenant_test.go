@@ -57,7 +57,6 @@ func TestTheConsoleShowsAndUndoesADeletion(t *testing.T) {
 	w.sees("settings", "ring")
 	w.sees("deletions", "not yet final")
 	w.click("undo")
-	w.until("the dry run has ended", func() bool { return evaluate[bool](w, `!!document.querySelector('[data-test=confirm]:enabled')`) })
-	w.click("confirm")
+	w.confirm()
 	w.until("the deletion is gone", func() bool { return w.texts("deletions") == "" })
 }
